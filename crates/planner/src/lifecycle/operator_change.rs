@@ -23,9 +23,9 @@ pub(crate) fn report_missing_settings(context: &Context<'_>, plan: &mut PlanBuil
 }
 
 /// The images change as a rollout begins, so that a fleet's canary tests them. Nobody watches a
-/// renewal of certificates, so that does not count.
+/// renewal of certificates or a rollout outside the window, so those do not count.
 pub(crate) fn update_default_images(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
-    plan.inner.updates_default_images = context.outdated.iter().any(|(name, cause)| {
+    let has_begun = context.outdated.iter().any(|(name, cause)| {
         let pool = context.desired.pool(&context.machines[name].pool);
         let rollout = pool
             .filter(|pool| !context.creation_blockers.contains_key(&pool.name))
@@ -33,6 +33,8 @@ pub(crate) fn update_default_images(context: &Context<'_>, plan: &mut PlanBuilde
         matches!(cause, Cause::Template | Cause::Requested)
             && rollout.is_some_and(|rollout| rollout.surge > 0 || rollout.deletes_first)
     });
+    plan.inner.updates_default_images =
+        has_begun && context.desired.calendar().wait(context.now).is_none();
     Flow::Next
 }
 

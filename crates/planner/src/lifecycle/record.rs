@@ -216,7 +216,7 @@ impl Record {
                 .after(desired.credentials.kubeconfig_generation)
                 .text(),
             history_uid: history_uid(desired, observed, status),
-            immutable_spec: may_differ
+            immutable_spec: (may_differ && !context.signals.lacks_settings)
                 .then(immutable)
                 .or_else(|| self.immutable_spec.clone()),
             inherited: self.inherited.next(context),

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use guestcluster_api::GuestCluster;
+use guestcluster_api::spec::RotationStep;
 use guestcluster_planner::action::Kind;
 use guestcluster_planner::desired::Settings;
 use guestcluster_planner::volumes::controller;
@@ -158,4 +159,17 @@ fn an_image_that_someone_sets_applies_at_once() {
             &resizer
         ]
     );
+}
+
+#[test]
+fn a_frozen_guest_keeps_its_defaults_through_an_urgent_rollout() {
+    let mut world = settled(guest());
+    let (before, machines) = (images(&world), world.running());
+    upgrade_operator(&mut world, "2");
+    let until = from_value(json!("2099-01-01T00:00:00Z")).unwrap();
+    world.edit(|guest| guest.spec.maintenance.frozen_until = until);
+    world.step(Step::Upgrade(4));
+    world.step(Step::Rotate(Some(RotationStep::Drop)));
+    super::until(&mut world, |world| !world.running().contains(&machines[0]));
+    assert_eq!(images(&world), before);
 }
