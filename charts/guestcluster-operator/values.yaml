@@ -179,7 +179,8 @@ resources:
     cpu: 100m
     memory: 64Mi
   limits:
-    memory: 256Mi
+    # About twice what 1,000 idle guests take.
+    memory: 512Mi
 
 # Scheduling of the operator Pods. Prefer management nodes that run no guest VMs.
 nodeSelector: {}
