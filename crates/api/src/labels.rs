@@ -78,6 +78,8 @@ pub const MIGRATION_RULED_OUT: &str = "guestcluster.dev/migration-ruled-out";
 pub const KEEPS_ADDRESS: &str = "guestcluster.dev/keeps-address";
 /// User-data Secret annotation: the address that such a VMI booted with, as `VMI_UID=IP`.
 pub const BOOT_ADDRESS: &str = "guestcluster.dev/boot-address";
+/// User-data Secret annotation: the digest of the machine's files from Secrets and ConfigMaps.
+pub const FILES_DIGEST: &str = "guestcluster.dev/files-digest";
 /// On a namespace: `true` reserves it for guest clusters.
 pub const GUESTS_NAMESPACE: &str = "guestcluster.dev/guests";
 /// Namespace annotation: the classes that its guests must choose from, comma-separated.

@@ -117,6 +117,9 @@ pub struct GuestClusterStatus {
     /// The baked image that the guest moves to, once every pool can clone it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_node_image: Option<Box<NodeImageStatus>>,
+    /// When the oldest baked image that a machine runs was made.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node_image_time: Option<Time>,
     /// Why bridged machines no longer live-migrate. A later `spec.rolloutAfter` clears it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address_change: Option<AddressChange>,

@@ -37,6 +37,11 @@ pub mod baking {
     pub use crate::model::baking::{BakeSettings, NodeImage, NodeImages, baked_specs};
 }
 
+/// What keeps a guest from being current, for alerts.
+pub mod upkeep {
+    pub use crate::fleet::upkeep::{Concern, concerns, draining, rollout_progress};
+}
+
 /// Add-ons: manifests that are applied in a guest, kept in sync and pruned.
 pub mod addons {
     pub use crate::features::addons::{BuiltIn, MAX_REMOVED, built_in};
@@ -112,6 +117,7 @@ pub mod class {
 
     /// Plans a GuestClusterRollout.
     pub mod rollout {
+        pub use crate::fleet::class::rollout::refresh::{is_refresh_due, with_refresh};
         pub use crate::fleet::class::rollout::{InfraVersions, Input, is_finished, plan, releases};
     }
 }
@@ -301,12 +307,12 @@ pub mod record {
 pub mod render {
     pub use crate::manifests::{
         address_service, address_slice, bootstrap_options, can_migrate, cluster_labels, cni_digest,
-        configuration_digest, endpoint_digest, endpoint_service, etcd_disk, firmware_uuid, flannel,
-        former_address_service, former_endpoint_service, golden, golden_for, golden_name,
-        golden_name_for, golden_names, machine_disks, machine_labels, metadata, migrates_within,
-        migration_name, migration_policy, migration_policy_digest, network_policy, node_file,
-        owner, retained_labels, root_disk, secret_metadata, template_hash, template_hashes,
-        user_data_metadata, virtual_machine, vmi_migration,
+        configuration_digest, endpoint_digest, endpoint_service, etcd_disk, files_digest,
+        firmware_uuid, flannel, former_address_service, former_endpoint_service, golden,
+        golden_for, golden_name, golden_name_for, golden_names, machine_disks, machine_labels,
+        metadata, migrates_within, migration_name, migration_policy, migration_policy_digest,
+        network_policy, node_file, owner, retained_labels, root_disk, secret_metadata,
+        template_hash, template_hashes, user_data_metadata, virtual_machine, vmi_migration,
     };
     pub use crate::model::digest::{RENDER, digest};
 

@@ -48,7 +48,7 @@ pub use migration::{
     vmi_migration,
 };
 pub use network_policy::network_policy;
-pub use node::{bootstrap_options, node_file};
+pub use node::{bootstrap_options, files_digest, node_file};
 pub(crate) use service::with_ipv4;
 pub use service::{
     address_service, address_slice, endpoint_digest, endpoint_service, former_address_service,

@@ -67,6 +67,7 @@ pub fn status(
         addons: addons::statuses(desired, observed, previous),
         node_images,
         next_node_image,
+        node_image_time: baking::choice::oldest_in_use(observed).map(Time),
         enforced: drift::enforced(observed, previous),
         template_aliases: manifests::template_aliases(desired, observed),
         default_images: operator_change::default_images(desired, plan, previous),

@@ -77,6 +77,7 @@ mod storage;
 mod tenancy;
 mod turns;
 mod upgrades;
+mod upkeep;
 mod volumes;
 mod windows;
 

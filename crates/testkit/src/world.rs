@@ -19,6 +19,7 @@ mod day_two;
 mod devices;
 mod edits;
 mod fingerprint;
+mod fleet;
 mod groups;
 mod guest;
 mod invariants;
@@ -62,6 +63,7 @@ use objects::Objects;
 pub use contents::Contents;
 pub use controllers::Feature;
 pub use edits::{ELASTIC_POOL, RestoreKind};
+pub use fleet::Fleet;
 pub use step::{ReconcileFault, Step};
 pub use transitions::Transition;
 
@@ -101,6 +103,8 @@ pub enum Fault {
     MountsFail,
     /// A builder cannot download anything.
     MirrorDown,
+    /// A builder makes an image whose machines fail their bootstrap.
+    BadPackage,
 }
 
 /// A simulated GuestCluster and its environment.
@@ -134,6 +138,7 @@ pub struct World {
     restores: restore::Restores,
     bakes: baking::Bakes,
     class: Option<Arc<guestcluster_api::GuestClusterClass>>,
+    fleet_rollout: Option<Arc<guestcluster_api::GuestClusterRollout>>,
     commands: commands::Commands,
     revocations: revocation::Revocations,
     /// The deleted GuestCluster, until another one has taken its guest back.
@@ -188,6 +193,7 @@ impl World {
             kubelets: kubelets::Kubelets::default(),
             restores: restore::Restores::default(),
             class: None,
+            fleet_rollout: None,
             bakes: baking::Bakes::default(),
             commands: commands::Commands::default(),
             revocations: revocation::Revocations::default(),

@@ -89,7 +89,7 @@ pub fn all() -> Vec<Group> {
             .rig(|options| options.hosts = 6)
             .timeout(30),
         Group::new("operations", crate::operations::scenarios, 9).rig(|_| {}),
-        Group::new("baking", crate::baking::scenarios, 9)
+        Group::new("baking", crate::baking::scenarios, 13)
             .installs_operator()
             .prepare(crate::baking::prepare)
             .timeout(25),

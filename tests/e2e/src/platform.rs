@@ -4,7 +4,7 @@ pub(crate) mod classes;
 mod gameday;
 pub(crate) mod monitoring;
 mod plugin;
-mod rollout;
+pub(crate) mod rollout;
 
 use crate::scenario;
 use crate::suite::Scenario;

@@ -42,6 +42,8 @@ pub(crate) enum Cause {
     Template,
     /// It was created before `spec.rolloutAfter`.
     Requested,
+    /// Its class asks for a fresher image.
+    OldImage,
     /// Less than a third of its certificates' lifetime remains.
     Expiring,
     /// Its certificate lacks this SAN.
@@ -66,6 +68,7 @@ impl Cause {
         match self {
             Self::Template => "spec changed".to_owned(),
             Self::Requested => "created before spec.rolloutAfter".to_owned(),
+            Self::OldImage => "its class refreshes the node image".to_owned(),
             Self::CertificateSettings => "certificate settings changed".to_owned(),
             Self::Rotation => "CAs and keys are rotated".to_owned(),
             Self::LostImage => "its node image was deleted before it was cloned".to_owned(),
@@ -101,7 +104,12 @@ fn cause(context: &Context<'_>, machine: &MachineView<'_>) -> Option<Cause> {
         return Some(Cause::LostImage);
     }
     if predates_rollout_after(context, machine) {
-        return Some(Cause::Requested);
+        let is_own = context.desired.own_rollout_after() == context.desired.rollout_after;
+        return Some(if is_own {
+            Cause::Requested
+        } else {
+            Cause::OldImage
+        });
     }
     if rotation::is_outdated(context, machine) {
         return Some(Cause::Rotation);
@@ -129,13 +137,17 @@ fn has_old_certificate_settings(context: &Context<'_>, machine: &MachineView<'_>
 /// A VM can be recreated on its old disk, so the machine dates from its user-data, or from the
 /// baked image of that disk.
 fn predates_rollout_after(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
-    let (Some(after), Some(vm)) = (context.desired.rollout_after, machine.vm) else {
+    let image = machine.root_disk.and_then(|disk| disk.node_image.as_ref());
+    // An image refresh has nothing new for a pool with an image of its own.
+    let after = image
+        .and(context.desired.rollout_after)
+        .or_else(|| context.desired.own_rollout_after());
+    let (Some(after), Some(vm)) = (after, machine.vm) else {
         return false;
     };
     let created = machine
         .user_data
         .map_or(vm.meta.created, |secret| secret.meta.created);
-    let image = machine.root_disk.and_then(|disk| disk.node_image.as_ref());
     let is_older = created.is_some_and(|created| created < after)
         || image.is_some_and(|name| baking::predates(name, Some(after), context.now));
     after <= context.now && is_older && !context.awaits_fresh_image
@@ -156,7 +168,7 @@ fn awaited_upgrade<'a>(context: &Context<'a>, pool: &Pool) -> Option<&'a String>
     let version = context.desired.awaited_version()?;
     let can_wait = |m: &MachineView<'_>| {
         context.outdated.get(&m.name).is_none_or(|cause| {
-            matches!(cause, Cause::Template | Cause::Requested)
+            matches!(cause, Cause::Template | Cause::Requested | Cause::OldImage)
                 && !is_expiring(context, m)
                 && !rotation::is_outdated(context, m)
         })

@@ -30,7 +30,7 @@ pub(crate) fn update_default_images(context: &Context<'_>, plan: &mut PlanBuilde
         let rollout = pool
             .filter(|pool| !context.creation_blockers.contains_key(&pool.name))
             .map(|pool| context.rollout(pool));
-        matches!(cause, Cause::Template | Cause::Requested)
+        matches!(cause, Cause::Template | Cause::Requested | Cause::OldImage)
             && rollout.is_some_and(|rollout| rollout.surge > 0 || rollout.deletes_first)
     });
     plan.inner.updates_default_images =

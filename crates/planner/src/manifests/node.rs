@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use guestcluster_api::labels::Role;
 use guestcluster_api::spec::{self, KubeletCertificates, Oidc, Proxy};
 use guestcluster_bootstrap::{ApiServerOptions, KubeletOptions, NodeFile, Options};
+use sha2::{Digest, Sha256};
 
 use crate::model::desired::{Desired, Pool};
+use crate::model::digest::digest;
 
 /// Returns the options that follow from the spec. The caller adds files from Secrets and
 /// ConfigMaps, and the encryption key.
@@ -91,6 +93,19 @@ pub fn node_file(file: &spec::NodeFile, content: Vec<u8>) -> NodeFile {
         file.permissions.as_deref().unwrap_or(default),
         content,
     )
+}
+
+/// Returns the digest of those `files` that the pool takes from Secrets and ConfigMaps, if it has any.
+pub fn files_digest(pool: &Pool, files: &[NodeFile]) -> Option<String> {
+    let mut sources = pool.node.merged().files;
+    sources.retain(|source| source.content.is_none());
+    let copies = files
+        .iter()
+        .filter(|file| sources.iter().any(|source| source.path == file.path));
+    let hashes: BTreeMap<_, _> = copies
+        .map(|file| (&file.path, Sha256::digest(&*file.content).to_vec()))
+        .collect();
+    (!hashes.is_empty()).then(|| digest(&serde_json::json!(hashes).to_string(), 8))
 }
 
 pub(super) const fn default_mode(is_secret: bool) -> &'static str {

@@ -116,6 +116,8 @@ pub struct Observed {
     pub component_failure: Option<String>,
     /// Why user-data cannot be rendered, by pool.
     pub user_data_errors: BTreeMap<String, String>,
+    /// The digest of the files that a new machine would get from Secrets and ConfigMaps, by pool.
+    pub files_digests: BTreeMap<String, String>,
     /// Machines with retained disks, from earlier clusters of the same name.
     pub retained: BTreeSet<String>,
     /// Other clusters of the namespace use one of the golden images. They delete the rest as stale.
@@ -361,6 +363,8 @@ pub struct Secret {
     pub restore_id: Option<u32>,
     /// On user-data: the host label, as `key=value`, that the machine needs.
     pub failure_domain: Option<String>,
+    /// User-data: the value of `guestcluster.dev/files-digest`.
+    pub files_digest: Option<String>,
     /// User-data: the value of `guestcluster.dev/boot-address`.
     pub boot_address: Option<String>,
     /// On user-data: the kubelet requests its serving certificate.

@@ -3,16 +3,19 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use guestcluster_api::class::AppliedClass;
 use guestcluster_api::{GuestCluster, GuestClusterClass, labels};
+use guestcluster_planner::class::rollout::{releases, with_refresh};
 use guestcluster_planner::class::{Admission, admit, guest_status};
 use guestcluster_planner::credentials::only_revokes;
 use guestcluster_planner::desired::put_in_force;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::jiff::Timestamp;
 use serde_json::{from_value, json};
 
 use super::World;
 
-const CLASS: &str = "standard";
+pub(super) const CLASS: &str = "standard";
 /// Everything that steps edit.
 const OVERRIDES: [&str; 15] = [
     "addons",
@@ -86,25 +89,10 @@ impl World {
         if cluster.metadata.deletion_timestamp.is_some() && !cluster.spec.deletion.protected {
             return true;
         }
-        let namespace = ObjectMeta {
-            name: cluster.metadata.namespace.clone(),
-            annotations: Some([(labels::CLASSES.to_owned(), CLASS.to_owned())].into()),
-            ..ObjectMeta::default()
-        };
-        let next = admit(&Admission {
-            cluster: &cluster,
-            namespace: &namespace,
-            class: Some(&**class).filter(|_| {
-                cluster
-                    .requested_spec()
-                    .class_ref
-                    .iter()
-                    .all(|own| own.name == CLASS)
-            }),
-            update: false,
-            tenant_guests: &Vec::new,
-            now: self.now,
-        });
+        let rollout = self.fleet_rollout.as_deref();
+        let update = rollout.is_some_and(|rollout| releases(rollout, class, &cluster));
+        let next = next_class(&cluster, class, update, self.now)
+            .map(|next| with_refresh(next, &cluster, Some(class), rollout.into_iter(), self.now));
         let has_spec = next
             .as_ref()
             .is_none_or(|next| next.effective_spec.is_some());
@@ -117,4 +105,31 @@ impl World {
         }
         has_spec || self.cluster.as_ref().is_some_and(only_revokes)
     }
+}
+
+pub(super) fn next_class(
+    cluster: &GuestCluster,
+    class: &GuestClusterClass,
+    update: bool,
+    now: Timestamp,
+) -> Option<AppliedClass> {
+    let namespace = ObjectMeta {
+        name: cluster.metadata.namespace.clone(),
+        annotations: Some([(labels::CLASSES.to_owned(), CLASS.to_owned())].into()),
+        ..ObjectMeta::default()
+    };
+    admit(&Admission {
+        cluster,
+        namespace: &namespace,
+        class: Some(class).filter(|_| {
+            cluster
+                .requested_spec()
+                .class_ref
+                .iter()
+                .all(|own| own.name == CLASS)
+        }),
+        update,
+        tenant_guests: &Vec::new,
+        now,
+    })
 }

@@ -6,7 +6,7 @@ use k8s_openapi::jiff::Timestamp;
 
 use crate::facts::baking::progress;
 use crate::facts::images::Images;
-use crate::model::baking::{before_upgrade, fits_all, is_restoring, predates};
+use crate::model::baking::{baked_at, before_upgrade, fits_all, is_restoring, predates};
 use crate::model::desired::{Desired, Pool};
 use crate::model::observed::Observed;
 use crate::model::version::parse_version;
@@ -57,6 +57,17 @@ pub(crate) fn statuses(
         }
     }
     (images, next.or(next_restored).cloned().map(Box::new))
+}
+
+/// Returns `status.nodeImageTime`.
+pub(crate) fn oldest_in_use(observed: &Observed) -> Option<Timestamp> {
+    let disks = observed
+        .disks
+        .values()
+        .filter(|disk| disk.meta.machine.is_some());
+    disks
+        .filter_map(|disk| baked_at(disk.node_image.as_ref()?))
+        .min()
 }
 
 fn has_clone(observed: &Observed, image: &NodeImageStatus) -> bool {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use guestcluster_api::restore::{Edit, RestorePhase};
 use guestcluster_api::status::NodeImageStatus;
 use guestcluster_api::{GuestCluster, GuestClusterSpec};
+use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
 
 use super::pool::Pool;
@@ -40,7 +41,10 @@ fn before_edit(cluster: &GuestCluster) -> Option<GuestClusterSpec> {
     } else {
         reverted.with_operations_of(spec)
     };
-    before.rollout_after = rollout_after;
+    before.rollout_after = match cluster.class() {
+        Some(class) => class.rollout_after(rollout_after),
+        None => rollout_after,
+    };
     before.credentials.kubeconfig_generation = spec.credentials.kubeconfig_generation;
     was_in_force(cluster, &before).then_some(before)
 }
@@ -76,6 +80,8 @@ pub struct Source {
     pub(crate) node_image: Option<NodeImageStatus>,
     /// The one whose golden images are prepared.
     pub(crate) next_node_image: Option<Box<NodeImageStatus>>,
+    /// The image refresh of its class, and the tenant's `rolloutAfter` that it may have replaced.
+    refresh: Option<(Timestamp, Option<Timestamp>)>,
     /// `spec` is the one from before a held edit.
     pub(crate) is_earlier: bool,
     /// The user asks for a step of a rotation that is not in force.
@@ -119,6 +125,10 @@ impl Source {
                 .filter(|next| {
                     cluster.spec.image.is_baked() && next.version == cluster.spec.version
                 }),
+            refresh: cluster.class().and_then(|class| {
+                let own = cluster.requested_spec().rollout_after.as_ref();
+                Some((class.images_after.as_ref()?.0, own.map(|time| time.0)))
+            }),
             is_earlier: edited.is_some(),
             has_held_rotation: rotation.is_some() && rotation != cluster.spec.credentials.rotation,
             has_held_provider_removal: access::has_held_provider_removal(cluster),
@@ -133,6 +143,14 @@ impl Source {
 }
 
 impl Desired {
+    /// Returns `rolloutAfter` without the image refresh of a class.
+    pub(crate) fn own_rollout_after(&self) -> Option<Timestamp> {
+        match self.source.refresh {
+            Some((refresh, own)) if self.rollout_after == Some(refresh) => own,
+            _ => self.rollout_after,
+        }
+    }
+
     /// Returns `spec.version` while it waits for its image. [`Self::version`] is the old one meanwhile.
     pub(crate) fn awaited_version(&self) -> Option<&String> {
         let requested = &self.source.spec.version;

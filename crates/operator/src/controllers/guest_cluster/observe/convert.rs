@@ -58,6 +58,7 @@ pub(super) fn secret<K: Resource>(object: &K) -> Secret {
             .and_then(|id| id.parse().ok()),
         signed_kubelet: annotations.contains_key(labels::SIGNED_KUBELET),
         failure_domain: annotations.get(labels::FAILURE_DOMAIN).cloned(),
+        files_digest: annotations.get(labels::FILES_DIGEST).cloned(),
         boot_address: annotations.get(labels::BOOT_ADDRESS).cloned(),
         admin_group: annotations.get(labels::ADMIN_GROUP).cloned(),
         revocations: annotations.get(labels::REVOCATIONS).cloned(),
