@@ -108,7 +108,7 @@ pub fn all() -> Vec<Group> {
         Group::new("elastic", crate::elastic::scenarios, 12)
             .rig(|_| {})
             .prepare(|_, progress| crate::elastic::gateway::prepare(progress)),
-        Group::new("sequences", crate::sequences::scenarios, 2)
+        Group::new("sequences", crate::sequences::scenarios, 4)
             .rig(|options| options.fake_vms = true)
             .timeout(24 * 60),
         Group::new("infrastructure", crate::infrastructure::scenarios, 8),
