@@ -4,6 +4,7 @@ mod adopted;
 mod compat;
 mod desired;
 mod invariants;
+mod lasting_faults;
 mod maintenance;
 mod model;
 mod node_labels;

@@ -52,7 +52,12 @@ impl World {
                     self.objects.pvcs.insert(name, pvc);
                 }
             } else {
-                self.set_disk(&name, "Pending", None);
+                // The operator reports the phase as the progress.
+                self.set_disk(
+                    &name,
+                    "Pending",
+                    self.has(Fault::ClonesHang).then_some("Pending"),
+                );
             }
         }
     }
@@ -81,7 +86,7 @@ impl World {
         if disk.phase.as_deref() != Some(phase) || disk.message.as_deref() != message {
             disk.phase = Some(phase.to_owned());
             disk.message = message.map(str::to_owned);
-            disk.is_failing = message.is_some();
+            disk.is_failing = message.is_some_and(|message| message != phase);
             self.touch(Kind::DataVolume, name);
         }
     }
