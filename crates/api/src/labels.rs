@@ -206,6 +206,8 @@ pub const SERVER: &str = "guestcluster.dev/server";
 pub const IMMUTABLE_SPEC: &str = "guestcluster.dev/immutable-spec";
 /// Annotation on a VM that a hibernation has stopped: when that happened (RFC 3339).
 pub const HIBERNATED_AT: &str = "guestcluster.dev/hibernated-at";
+/// Label on a VM that a restore has halted. An admission policy refuses to start it.
+pub const HALTED_BY_RESTORE: &str = "guestcluster.dev/halted-by-restore";
 /// Annotation on a user-data Secret and its VM: the host label, as `key=value`, that the machine needs.
 pub const FAILURE_DOMAIN: &str = "guestcluster.dev/failure-domain";
 /// Annotation on a user-data Secret: `true` if the kubelet requests its serving certificate.

@@ -1,6 +1,6 @@
 //! Starts each operation in every phase of each other one, and checks what becomes of the guest:
 //!
-//! 1. No worker, disk or volume is lost unless an operation asked for that.
+//! 1. No worker, disk or volume is lost unless an operation asked for that, and each removal has its cause.
 //! 2. The guest serves again, and the operator falls idle.
 //! 3. A revocation takes effect, and revoked or dropped credentials stay dead.
 //! 4. An edit that its class rejects creates no machine.
@@ -346,12 +346,13 @@ fn check_data(world: &World, operations: &[Operation]) -> Result<(), String> {
             || !world.running().contains(&(**name).to_owned())
     });
     ensure(lost.count() <= asked + patched, "a worker was deleted")?;
-    if !operations.contains(&Operation::RestoreVolumes) {
-        return Ok(());
+    if let Some(error) = world.needless_removal() {
+        return Err(error.to_owned());
     }
+    let may_rewind = is_restored && operations.contains(&Operation::RestoreVolumes);
     let data = world.read_volume(VOLUME);
     ensure(
-        data == Some("current") || (is_restored && data == Some("saved")),
+        data == Some("current") || (may_rewind && data == Some("saved")),
         "a volume lost its data",
     )
 }

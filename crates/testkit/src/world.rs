@@ -231,6 +231,7 @@ impl World {
             let before = cluster.spec.workers.clone();
             edit(cluster);
             self.invariants.workers.note_edit(&before, cluster);
+            self.invariants.causes.note_edit(&cluster.spec);
             let generation = cluster.metadata.generation.unwrap_or_default();
             cluster.metadata.generation = Some(generation + 1);
         }

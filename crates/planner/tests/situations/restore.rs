@@ -2,6 +2,7 @@
 
 mod encryption;
 mod first_machine;
+mod old_members;
 mod setbacks;
 mod volumes;
 

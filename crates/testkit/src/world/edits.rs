@@ -44,6 +44,7 @@ impl World {
     pub(super) fn request_size(&mut self, size: u32) {
         let name = names::machine_set(self.cluster_name(), ELASTIC_POOL);
         if self.objects.autoscaler.requested.contains_key(&name) {
+            self.invariants.causes.note_elastic_size(size.into());
             self.autoscale(&name, size, &[]);
         }
     }

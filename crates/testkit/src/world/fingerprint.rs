@@ -256,6 +256,7 @@ impl World {
 
 fn write_vm(name: &str, vm: &Vm, hasher: &mut impl Hasher) {
     (name, &vm.template_hash, &vm.run_strategy).hash(hasher);
+    vm.halted_by_restore.hash(hasher);
     (vm.ready, vm.meta.deleting, vm.hibernated_at.is_some()).hash(hasher);
 }
 

@@ -158,6 +158,8 @@ impl World {
         }
         if role_of(name) == Role::Worker {
             self.start_kubelet(name, stage >= Stage::Node);
+        } else {
+            self.check_old_member(name);
         }
         self.record(format!("{name} powers on at stage {stage:?}"));
     }

@@ -1,6 +1,7 @@
 //! Safety invariants, checked at every plan and action.
 
 mod availability;
+mod causes;
 mod disruption;
 mod eviction;
 
@@ -32,6 +33,7 @@ pub(super) struct Invariants {
     /// Control-plane machines that the operator has taken down.
     down: BTreeSet<String>,
     pub(super) workers: availability::History,
+    pub(super) causes: causes::Causes,
     violations: Vec<String>,
 }
 

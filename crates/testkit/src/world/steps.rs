@@ -160,8 +160,11 @@ impl World {
         }
     }
 
+    /// The chart's admission policy refuses to start a VM that a restore has halted.
     fn strategy(&mut self, number: usize, strategy: &str) {
-        if let Some(name) = nth(self.objects.vms.keys(), number) {
+        if let Some(name) = nth(self.objects.vms.keys(), number)
+            && !self.objects.vms[&name].halted_by_restore
+        {
             self.set_strategy(&name, strategy);
         }
     }
@@ -256,7 +259,7 @@ impl World {
         self.touch(Kind::Instance, machine);
     }
 
-    /// Sets the VM's run strategy, as a user would.
+    /// Sets the VM's run strategy, as a user would without admission policies.
     pub fn set_strategy(&mut self, machine: &str, strategy: &str) {
         self.record(format!("a user sets {machine} to {strategy}"));
         if let Some(vm) = self.objects.vms.get_mut(machine) {

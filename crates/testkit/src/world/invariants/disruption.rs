@@ -113,6 +113,14 @@ impl World {
         }
     }
 
+    /// A member that a restore has replaced never boots beside the new control plane.
+    pub(in crate::world) fn check_old_member(&mut self, name: &str) {
+        let is_new = |m: &Member| !self.is_replaced(&m.machine) && self.etcd_runs(m);
+        if self.is_replaced(name) && self.guest.members.iter().any(is_new) {
+            self.violate(format!("{name} runs beside the restored control plane"));
+        }
+    }
+
     /// The operator takes down at most one serving control-plane machine at a time.
     fn check_one_at_a_time(&mut self, machine: &str) {
         let joined = self.guest.nodes.contains_key(machine) && self.serves(machine);

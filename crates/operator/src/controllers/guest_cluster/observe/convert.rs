@@ -138,6 +138,7 @@ pub(crate) fn vm(object: &VirtualMachine) -> Vm {
         ready: status.is_some_and(|status| status.ready),
         failure: status.and_then(|status| message(&status.conditions, "Failure", "True")),
         delete_first: object.annotations().contains_key(labels::DELETE_MACHINE),
+        halted_by_restore: object.labels().contains_key(labels::HALTED_BY_RESTORE),
         hibernated_at: (object.annotations().get(labels::HIBERNATED_AT))
             .and_then(|time| time.parse().ok()),
         generation: object.metadata.generation.unwrap_or_default(),
