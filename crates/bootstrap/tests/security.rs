@@ -7,6 +7,8 @@ mod guest;
 
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use guest::{Guest, file, machine};
 use guestcluster_bootstrap::render_with;
 use guestcluster_bootstrap::{Binding, Components, Options, OtherGeneration, PATCHES, Role};
@@ -176,7 +178,10 @@ fn every_hardened_member_has_the_files_that_its_flags_name() {
         &first,
         &hardened(Role::JoinControlPlane { etcd_disk: false }),
     ] {
-        let named = |name| json_file(member, &flag(&first, "apiServer", name).unwrap());
+        let named = |name| {
+            let content = file(member, &flag(&first, "apiServer", name).unwrap()).unwrap();
+            serde_json::from_slice::<Value>(&STANDARD.decode(content).unwrap()).unwrap()
+        };
         let admission = &named("admission-control-config-file")["plugins"][0]["configuration"];
         assert_eq!(admission["defaults"]["enforce"], "baseline");
         assert_eq!(
