@@ -1,6 +1,6 @@
 //! What setting, changing or removing each spec field does to a running guest.
 //!
-//! The reference page is generated from these lists. `crates/operator/tests/spec_updates` checks
+//! The reference page is generated from these lists. `crates/operator/tests/spec_updates.rs` checks
 //! them against every field of the CRD.
 
 use std::collections::BTreeMap;

@@ -40,15 +40,19 @@ fn cases<'a>(base: &str, edits: &'a [Edit]) -> Vec<Case<'a>> {
     edits.iter().flat_map(of_edit).collect()
 }
 
-/// Keeps one case, and the removals of a field that replaces no machine. The choice depends only on
-/// the field, so that a new field changes no other's.
-fn slice(cases: &mut Vec<Case<'_>>) {
+/// Most fields are in these sections, which only go into a machine's template.
+fn is_template(case: &Case<'_>) -> bool {
+    ["node.", "machine.", "placement.", "image."]
+        .iter()
+        .any(|part| case.name.contains(part))
+}
+
+/// Keeps one case, and those that match. The one depends only on the field, so that a new field
+/// changes no other's.
+fn one_and(cases: &mut Vec<Case<'_>>, matches: fn(&Case<'_>) -> bool) {
     let hash = |case: &Case<'_>| guestcluster_planner::render::digest(&case.name, 8);
     let drawn = cases.iter().map(hash).min();
-    cases.retain(|case| {
-        Some(hash(case)) == drawn
-            || (case.edit.verb == "remove" && Effect::of(&case.edit.field) == Some(Effect::InPlace))
-    });
+    cases.retain(|case| Some(hash(case)) == drawn || matches(case));
 }
 
 fn check(base: &str, select: fn(&mut Vec<Case<'_>>)) {
@@ -130,7 +134,12 @@ fn every_field_takes_part() {
 
 #[test]
 fn edited_guest_equals_fresh_one() {
-    check("minimal", slice);
+    check("minimal", |cases| {
+        one_and(cases, |case| {
+            case.edit.verb == "remove"
+                && (case.circumstance == Circumstance::Plain || !is_template(case))
+        });
+    });
 }
 
 #[test]
@@ -143,14 +152,8 @@ fn every_edit_in_every_circumstance() {
 #[ignore = "needs time"]
 fn every_edit_beside_other_features() {
     check("featured", |cases| {
-        // Most fields are in these sections, which only go into a machine's template.
-        let is_template = |case: &Case<'_>| {
-            ["node.", "machine.", "placement.", "image."]
-                .iter()
-                .any(|part| case.name.contains(part))
-        };
-        if cases.iter().any(is_template) {
-            slice(cases);
-        }
+        one_and(cases, |case| {
+            !is_template(case) || case.circumstance == Circumstance::Blocked
+        });
     });
 }

@@ -39,7 +39,11 @@ impl Edit {
     /// Returns the distinct edits of a field between valid specs.
     pub fn of(field: &Field, base: &Value) -> Vec<Self> {
         let path = field.path.trim_start_matches("spec.");
-        let [unset, first, second] = &field.variants;
+        let mut variants = field.variants.clone();
+        for spec in variants.iter_mut().filter(|_| path == "workers[].size") {
+            spec["classRef"]["name"] = "a".into();
+        }
+        let [unset, first, second] = &variants;
         let unset = &without_incomplete(unset.clone(), path);
         let edits = [
             ("set", unset, first),

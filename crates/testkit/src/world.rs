@@ -36,6 +36,7 @@ mod ownership;
 mod queue;
 mod requests;
 mod restore;
+mod revisions;
 mod revocation;
 mod security;
 mod snapshots;

@@ -76,6 +76,8 @@ operations! {
         undo [Step::Restart(Worker, false), Step::Restart(ControlPlane, false)];
     /// The maintenance window closes.
     CloseWindow: [Step::CloseWindow(true)], undo [Step::CloseWindow(false)];
+    /// A revision of its class is rolled out, to another guest first.
+    FleetRollout: [on(Feature::ClassLabel)], undo [off(Feature::ClassLabel)];
     /// A worker hangs, and is remediated.
     Hang: [Step::Freeze(usize::MAX)], undo [];
     /// The host of most machines is drained.
@@ -183,7 +185,7 @@ pub const fn covering(activity: Activity) -> Option<Result<Operation, &'static s
         Activity::Backup | Activity::Retention => Operation::Backups,
         Activity::AddonSync => Operation::Addons,
         Activity::Isolation | Activity::LoadBalancers | Activity::Pruning => Operation::Expose,
-        Activity::FleetRollout => return Some(Err("needs several guests: e2e platform")),
+        Activity::FleetRollout => Operation::FleetRollout,
         Activity::ForcedDrain => {
             return Some(Err(
                 "needs a HostMaintenance's clock: the tests of maintenance",

@@ -5,11 +5,12 @@ use std::rc::Rc;
 
 use guestcluster_api::updates::Effect;
 use guestcluster_api::{ConditionType, GuestClusterSpec};
+use guestcluster_planner::machines::POST_COMMANDS_PERIOD;
 use serde_json::Value;
 
 use super::Edit;
 use super::compare::{differences, losses};
-use super::guest::{apply, finish, fresh, is_finished, running, spec};
+use super::guest::{apply, finish, fresh, is_finished, running, spec, split};
 use crate::pairs::{run, settle};
 use crate::world::Contents;
 use crate::{Fault, RestoreKind, Step, World};
@@ -31,6 +32,8 @@ pub enum Circumstance {
     Reverted,
     /// No new machine can start for a while, and the old ones restart meanwhile.
     Blocked,
+    /// In a revision of the guest's class, which is rolled out.
+    Revised,
 }
 
 impl Circumstance {
@@ -49,6 +52,7 @@ impl Circumstance {
         // Downgrades are refused.
         all.extend((edit.field != "version").then_some(Self::Reverted));
         all.extend((Effect::of(&edit.field) == Some(Effect::Rollout)).then_some(Self::Blocked));
+        all.extend((split(&edit.before)[0] == split(&edit.after)[0]).then_some(Self::Revised));
         all
     }
 }
@@ -89,6 +93,7 @@ impl Run {
             Circumstance::Hibernated => self.hibernate(&mut world, edit),
             Circumstance::Orphaned => self.orphan(&mut world, edit),
             Circumstance::Reverted => go_halfway(&mut world, edit),
+            Circumstance::Revised => revise(&mut world, edit),
             Circumstance::Blocked => self.block(&mut world, edit),
         }
         let is_reverted = circumstance == Circumstance::Reverted || edit.is_refused();
@@ -97,7 +102,8 @@ impl Run {
         } else {
             &edit.after
         };
-        if apply(&mut world, running(last)) || !is_finished(&world) {
+        let is_edited = circumstance != Circumstance::Revised && apply(&mut world, running(last));
+        if is_edited || !is_finished(&world) {
             finish(&mut world);
         }
         if matches!(
@@ -126,6 +132,8 @@ impl Run {
     }
 
     fn hibernate(&mut self, world: &mut World, edit: &Edit) {
+        // A hibernation waits for postKubeadmCommands that may still run.
+        world.skip(POST_COMMANDS_PERIOD);
         for spec in [running(&edit.before), spec(&edit.after)] {
             apply(
                 world,
@@ -184,6 +192,15 @@ impl Run {
         }
         world.set(Fault::ClonesHang, false);
     }
+}
+
+fn revise(world: &mut World, edit: &Edit) {
+    let [tenant, template, worker] = split(&edit.before);
+    world.edit(|cluster| cluster.spec = spec(&tenant));
+    world.set_templates(template, worker);
+    let [_, template, worker] = split(&edit.after);
+    world.roll_out(template, worker);
+    finish(world);
 }
 
 fn go_halfway(world: &mut World, edit: &Edit) {

@@ -13,6 +13,7 @@
     - status NodeImageAvailable is "True Available", expected nothing
     - status CredentialsUpToDate is "True Settled", expected nothing
     - status LoadBalancersReady is "Unknown LoadBalancersDisabled", expected nothing
+    - status MTUVerified is "Unknown MtuNotChecked", expected nothing
     - status VolumesReady is "Unknown VolumesDisabled", expected nothing
     - status AutoscalerReady is "Unknown AutoscalingDisabled", expected nothing
 
@@ -39,7 +40,14 @@
   lines: ["meanwhile, DataVolume guest-image-"]
 
 # A running guest goes on cloning the common golden image, because the source may be gone.
-- cases: [rootDisk.accessMode, rootDisk.storageClassName, rootDisk.volumeMode, "workers[].name*featured"]
+# The featured guest's pool has a golden image of its own.
+- cases:
+    - rootDisk.accessMode
+    - rootDisk.storageClassName
+    - rootDisk.volumeMode
+    - image.*featured
+    - workers[].name*featured
+    - workers[].replicas*featured
   lines: [DataVolume guest-image-, -root/spec/source/pvc/name]
 
 # With both prefixes bound, a group whose name contains one of them could get another group's role.
@@ -49,3 +57,19 @@
 # Only the mode of flannel's CNI configuration changes, which suits old machines too.
 - cases: [security.hardened*Blocked]
   lines: ["meanwhile, guest/flannel"]
+
+# These follow from where the machines were scheduled.
+- cases: [placement.spread, network.mtu.verify]
+  lines: ['/failure-domain is "*zone=* expected "*zone=', 'mtu-check/*/args is "prod-cp-N=* expected "']
+
+# Only a first boot has a timeout, and a worker's user-data does not name the repository.
+- cases: [kubeadmTimeoutSeconds, imageRepository]
+  lines: [/options/kubeadm_timeout_seconds, prod-w-N-user-data/options/image_repository]
+
+# Earlier backups stay.
+- cases: [backup.suspend]
+  lines: ['status BackupHealthy is "True BackupVerified"']
+
+# CRDs are never pruned, because their objects would go with them.
+- cases: [volumes.snapshots]
+  lines: ["guest CustomResourceDefinition/* expected nothing"]

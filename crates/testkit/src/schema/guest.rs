@@ -1,24 +1,30 @@
 //! Creates, edits and settles the guests of the generated tests.
 
+use guestcluster_api::class::UNMERGED_FIELDS;
 use guestcluster_api::{ConditionType, GuestCluster, GuestClusterSpec};
 use guestcluster_planner::Desired;
 use guestcluster_planner::desired::Settings;
 use guestcluster_planner::observed::Quantity;
 use k8s_openapi::jiff::SignedDuration;
-use serde_json::Value;
+use serde_json::{Value, from_value, json};
 
 use crate::pairs::settle;
 use crate::{Step, World, cluster};
 
 pub(super) fn spec(json: &Value) -> GuestClusterSpec {
-    GuestClusterSpec::deserialize(json).unwrap()
+    from_value(json.clone()).unwrap()
 }
 
 /// Returns the spec if the planner accepts it.
 pub(super) fn parse(json: &Value) -> Option<GuestClusterSpec> {
-    let guest = named(GuestClusterSpec::deserialize(json).ok()?);
+    let spec: GuestClusterSpec = from_value(json.clone()).ok()?;
+    let mut guest = named(spec.clone());
+    guest.spec.class_ref = None;
+    for pool in &mut guest.spec.workers {
+        pool.size = None;
+    }
     Desired::parse(&guest, &Settings::default()).ok()?;
-    has_sources(&guest.spec).then_some(guest.spec)
+    has_sources(&spec).then_some(spec)
 }
 
 /// The CRD requires one of several sources in these sections, and the planner relies on that.
@@ -46,6 +52,26 @@ pub(super) fn running(json: &Value) -> GuestClusterSpec {
         restore: None,
         ..spec(json)
     }
+}
+
+/// Splits a spec into what only a tenant can set, and a class's templates for the rest.
+pub(super) fn split(json: &Value) -> [Value; 3] {
+    let take = |from: &Value, names: &[&str]| {
+        let mut rest = from.as_object().cloned().unwrap_or_default();
+        let taken: Value = names
+            .iter()
+            .filter_map(|name| rest.remove_entry(*name))
+            .collect();
+        (taken, Value::Object(rest))
+    };
+    let (mut tenant, template) = take(json, &[&UNMERGED_FIELDS[..], &["hibernated"]].concat());
+    let (pool, worker) = take(&json["workers"][0], &["name", "replicas", "size"]);
+    tenant["workers"] = json!([pool]);
+    tenant["classRef"]["name"] = json["classRef"]["name"]
+        .as_str()
+        .unwrap_or("standard")
+        .into();
+    [tenant, template, worker]
 }
 
 /// Returns an infrastructure that offers everything that the samples ask for.
@@ -76,6 +102,7 @@ pub(super) fn fresh(json: &Value) -> World {
         .single_step()
         .with_controllers();
     world.set_logging(false);
+    world.offer_named_class();
     settle(&mut world);
     world.expose(true);
     finish(&mut world);
@@ -88,6 +115,7 @@ pub(super) fn apply(world: &mut World, spec: GuestClusterSpec) -> bool {
     let differs = world.cluster().is_some_and(|cluster| cluster.spec != spec);
     if differs {
         world.edit(|cluster| cluster.spec = spec);
+        world.offer_named_class();
     }
     differs
 }

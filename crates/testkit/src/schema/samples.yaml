@@ -6,6 +6,8 @@ values:
   spec.version: [v1.36.3, v1.36.4]
   spec.restore: [{id: 1, machine: a}, {id: 2, machine: a}]
   rotation: [{generation: 2, step: Trust}, {generation: 2, step: Sign}]
+  classRef.explicit[]: ["workers[w].machine.cpu", "workers[w].machine.memory"]
+  workers[].size: [b, a]
   topologyKey: [topology.kubernetes.io/zone, kubevirt.io/cpumanager]
   maxReplicas: [5, 6]
   scaleDownAfterSeconds: [60, 120]

@@ -115,7 +115,11 @@ pub(super) fn next_class(
 ) -> Option<AppliedClass> {
     let namespace = ObjectMeta {
         name: cluster.metadata.namespace.clone(),
-        annotations: Some([(labels::CLASSES.to_owned(), CLASS.to_owned())].into()),
+        annotations: class
+            .metadata
+            .name
+            .clone()
+            .map(|name| [(labels::CLASSES.to_owned(), name)].into()),
         ..ObjectMeta::default()
     };
     admit(&Admission {
@@ -126,7 +130,7 @@ pub(super) fn next_class(
                 .requested_spec()
                 .class_ref
                 .iter()
-                .all(|own| own.name == CLASS)
+                .all(|own| Some(&own.name) == class.metadata.name.as_ref())
         }),
         update,
         tenant_guests: &Vec::new,

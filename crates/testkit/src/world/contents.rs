@@ -212,6 +212,7 @@ impl List {
             "serial",
             render::RENDER,
             "guestcluster.dev/host",
+            "guestcluster.dev/zone",
             "topology.kubernetes.io/zone",
         ];
         match value {

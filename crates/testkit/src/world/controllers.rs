@@ -1,21 +1,28 @@
 //! Runs the controllers beside the GuestCluster's own, and the switches that give them work.
 
+use std::sync::Arc;
+
 use guestcluster_api::GuestClusterSpec;
-use guestcluster_api::spec::KubeletCertificates;
+use guestcluster_api::rollout::RolloutPhase;
+use guestcluster_api::spec::{Image, KubeletCertificates};
 use guestcluster_planner::load_balancers::{GuestService, Limits};
 use guestcluster_planner::{Desired, Observed, Plan, render};
 use serde_json::{from_value, json};
 
-use super::World;
 use super::addons::Syncs;
 use super::backups::Backups;
 use super::contents::Written;
+use super::{Fleet, World};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Controllers {
     pub(super) are_started: bool,
     pub(super) addons: Syncs,
     pub(super) backups: Backups,
+    /// The rollout of the guest's class, with the other guest.
+    pub(super) fleet: Option<Arc<Fleet>>,
+    pub(super) rollout_phase: Option<RolloutPhase>,
+    pub(super) rollout_writes: u32,
     pub(super) written: Written,
 }
 
@@ -38,6 +45,8 @@ pub enum Feature {
     KubeletCertificates,
     /// Workers have one CPU, and are deleted before they are replaced, two at a time.
     SmallWorkers,
+    /// A label on the workers' Nodes, which a rollout of the guest's class brings.
+    ClassLabel,
 }
 
 impl Feature {
@@ -51,6 +60,7 @@ impl Feature {
         Self::OwnImage,
         Self::KubeletCertificates,
         Self::SmallWorkers,
+        Self::ClassLabel,
     ];
 
     fn edit(self, spec: &mut GuestClusterSpec, is_on: bool) {
@@ -63,6 +73,7 @@ impl Feature {
                 spec.addons.manifests = from_value(when_on(addons)).unwrap_or_default();
                 spec.security.group_bindings = from_value(when_on(bindings)).unwrap_or_default();
             }
+            Self::ClassLabel => {}
             Self::Service => spec.load_balancers.enabled |= is_on,
             Self::Isolation => spec.network.isolation = from_value(when_on(json!({}))).ok(),
             Self::Backups => {
@@ -74,7 +85,13 @@ impl Feature {
                     policy.key_secret = String::from(if is_on { "new" } else { "old" });
                 }
             }
-            Self::OwnImage => spec.image = is_on.then_some(original.image).unwrap_or_default(),
+            Self::OwnImage => {
+                spec.image = if is_on {
+                    original.image
+                } else {
+                    Image::default()
+                }
+            }
             Self::KubeletCertificates => {
                 spec.security.kubelet_certificates = is_on.then_some(KubeletCertificates::Verified)
             }
@@ -104,8 +121,15 @@ impl World {
 
     pub(super) fn switch(&mut self, feature: Feature, is_on: bool) {
         self.record(format!("a user sets {feature:?} to {is_on}"));
-        if feature == Feature::Service {
-            self.expose(is_on);
+        match feature {
+            Feature::Service => self.expose(is_on),
+            Feature::ClassLabel => {
+                let worker = is_on.then(|| json!({ "labels": { "revised": "true" } }));
+                return self.roll_out(json!({}), json!(worker));
+            }
+            // The image is the class's then.
+            Feature::OwnImage if self.class.is_some() => return,
+            _ => {}
         }
         self.edit(|cluster| feature.edit(&mut cluster.spec, is_on));
     }
@@ -132,6 +156,7 @@ impl World {
         if self.controllers.are_started {
             self.sync_addons();
             self.run_backups();
+            self.run_rollout();
         }
     }
 
@@ -188,6 +213,8 @@ impl World {
             Some("the group bindings differ from the spec")
         } else if !spec.addons.manifests.is_empty() && !has("ConfigMap/default/") {
             Some("an add-on is missing")
+        } else if self.is_rolling_out() && !self.may_hold_rollout(spec) {
+            Some("the class's rollout does not complete")
         } else {
             self.unfinished_backups()
         }

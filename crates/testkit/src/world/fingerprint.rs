@@ -53,7 +53,11 @@ impl World {
         self.write_restore(&mut hasher);
         self.bakes.hash(&mut hasher);
         let others = &self.controllers;
-        (others.backups.writes, others.addons.report.is_some()).hash(&mut hasher);
+        (
+            others.backups.writes + others.rollout_writes,
+            others.addons.report.is_some(),
+        )
+            .hash(&mut hasher);
         self.invariants.hash(&mut hasher);
         hasher.finish_wide()
     }

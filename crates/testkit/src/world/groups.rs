@@ -79,10 +79,22 @@ impl World {
     }
 
     fn requested_bindings(&self) -> Bindings {
+        let revision = self
+            .cluster
+            .as_ref()
+            .and_then(|own| own.class()?.definition.as_ref());
+        let of_class: guestcluster_api::spec::Security = revision
+            .filter(|text| text.contains("groupBindings"))
+            .and_then(|text| {
+                let mut revision: serde_json::Value = serde_json::from_str(text).ok()?;
+                serde_json::from_value(revision["template"]["security"].take()).ok()
+            })
+            .unwrap_or_default();
         let all = self
             .cluster
             .iter()
-            .flat_map(|own| &own.spec.security.group_bindings);
+            .flat_map(|own| &own.spec.security.group_bindings)
+            .chain(&of_class.group_bindings);
         all.map(|own| (own.cluster_role.clone(), own.group.clone()))
             .collect()
     }
