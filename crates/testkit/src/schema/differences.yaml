@@ -46,6 +46,7 @@
     - rootDisk.storageClassName
     - rootDisk.volumeMode
     - image.*featured
+    - rootDisk.size*featured
     - workers[].name*featured
     - workers[].replicas*featured
   lines: [DataVolume guest-image-, -root/spec/source/pvc/name]

@@ -287,7 +287,8 @@ impl World {
         if !self.devices_of(name).is_empty() {
             return Migratable::No("VMI uses a PCI host devices".to_owned());
         }
-        let spec = self.cluster.as_ref().map(|cluster| &cluster.spec);
+        let cluster = self.in_force();
+        let spec = cluster.as_ref().map(|cluster| &cluster.spec);
         let masquerade = spec.is_some_and(|s| s.network.machine.binding == Binding::Masquerade);
         if masquerade || self.objects.keep_address.contains(name) {
             Migratable::Yes
