@@ -60,7 +60,8 @@ fn withdrawal(facts: &Facts<'_>) -> Option<Verdict> {
     let is_unread =
         status.access.is_some() && groups::has_withdrawn(desired, observed, status).is_none();
     let message = "The group bindings are checked once the guest's API responds";
-    (is_unread && status.initialised).then(|| unknown(Reason::Pending, message))
+    let has_guest = status.initialised || observed.predecessor.is_some();
+    (is_unread && has_guest).then(|| unknown(Reason::Pending, message))
 }
 
 pub(crate) fn up_to_date(facts: &Facts<'_>) -> Verdict {
