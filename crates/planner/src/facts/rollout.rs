@@ -208,6 +208,8 @@ pub(super) fn target(context: &Context<'_>, pool: &Pool) -> Target {
         target.surge = begun.min(total.saturating_sub(target.replicas));
         target.outdated = target.surge.min(outdated.len());
         "finishing the replacements that began in the maintenance window".to_owned()
+    } else if let Some(member) = moving_member(context, pool).filter(|_| total == target.replicas) {
+        format!("waiting for {member} to move to another host")
     } else {
         target.outdated = outdated.len();
         choose_strategy(context, pool, first, &mut target)
@@ -225,6 +227,22 @@ pub(super) fn target(context: &Context<'_>, pool: &Pool) -> Target {
         context.outdated[&first.name].description()
     ));
     target
+}
+
+/// A surge machine could take the only host that an evicted member can go to. That member would stay
+/// down, and the rollout would wait for it.
+fn moving_member<'c>(context: &'c Context<'_>, pool: &Pool) -> Option<&'c str> {
+    context
+        .initialised_guest()
+        .filter(|_| pool.role == Role::ControlPlane && pool.replicas > 1)?;
+    let moves = |m: &&MachineView<'_>| {
+        let is_between_hosts = m.is_drained() && m.host().is_none() && m.lack_of_room().is_none();
+        (eviction::must_leave_host(context, m) || is_between_hosts)
+            && m.joined_before()
+            && m.removal_reason().is_none()
+            && !(m.adopted || m.host_is_dead || m.is_unmanaged() || m.is_held_by_user())
+    };
+    Some(&context.members(&pool.name).into_iter().find(moves)?.name)
 }
 
 /// Surges if an extra machine fits, and otherwise deletes first if the pool tolerates it. Updates

@@ -154,6 +154,18 @@ fn restart_waits_while_another_is_down(
 }
 
 #[test]
+fn restart_shows_until_the_worker_is_back() {
+    let mut world = guest();
+    let before = instances(&world);
+    world.request(Restart, WORKER, true);
+    until(&mut world, |world| {
+        !world.is_true(ConditionType::Reconciling)
+    });
+    assert_ne!(instances(&world)[WORKER], before[WORKER]);
+    assert_eq!(world.usable_workers(), 2);
+}
+
+#[test]
 fn restart_needs_a_host_to_return_to() {
     let mut world = guest();
     for host in world.observe().infra.hosts {
@@ -161,6 +173,17 @@ fn restart_needs_a_host_to_return_to() {
     }
     world.request(Restart, WORKER, true);
     assert_says(&world, "its host is cordoned");
+}
+
+#[test]
+fn replacement_leaves_the_free_host_to_an_evicted_member() {
+    let mut world = settled(cluster("prod").control_plane(3).build());
+    let before = instances(&world);
+    let host = world.observe().instances["prod-cp-2"].host.clone().unwrap();
+    world.start_maintenance(&host, CapacityPolicy::Enforce);
+    world.request(Replace, "prod-cp-1", true);
+    assert_says(&world, "waiting for prod-cp-2 to move");
+    assert_eq!(stopped(&mut world, &before), ["prod-cp-1", "prod-cp-2"]);
 }
 
 #[test]

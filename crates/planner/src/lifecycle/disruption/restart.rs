@@ -22,7 +22,7 @@ pub(super) fn next<'c, 'a>(
 ) -> Option<&'c MachineView<'a>> {
     let is_due = |(name, uid): (&String, &String)| {
         let machine = context.machines.get(name)?;
-        (machine.role == role && machine.live_vmi()?.meta.uid == *uid).then_some(machine)
+        (machine.role == role && machine.instance?.meta.uid == *uid).then_some(machine)
     };
     let mut due: Vec<_> = context
         .desired
@@ -34,6 +34,13 @@ pub(super) fn next<'c, 'a>(
         .collect();
     due.sort_by_key(|m| (!has_started(context, m), m.is_up()));
     for machine in due {
+        if machine.live_vmi().is_none() {
+            plan.block(
+                Reason::Restarting,
+                format!("{} is shutting down", machine.name),
+            );
+            continue;
+        }
         let busy = || is_busy.then(|| "a repair or a host drain goes first".to_owned());
         let Some(cause) = obstacle(context, machine)
             .or_else(busy)
