@@ -15,3 +15,4 @@ mod render;
 mod schema;
 mod situations;
 mod topologies;
+mod years;
