@@ -13,6 +13,7 @@ use k8s_openapi::jiff::SignedDuration;
 use super::machines::{MachineView, Phase};
 use super::rollout::Cause;
 use super::{Context, count, endpoint, eviction, removal, rotation};
+use crate::model::access::is_provider_removed;
 use crate::model::desired::Pool;
 use crate::model::disruption::DisruptionReason;
 use crate::model::version::minor_release;
@@ -101,9 +102,17 @@ fn cannot_wait(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
         || context.desired.asks_to_replace(&machine.name)
         || certificate.is_some_and(|own| own.ends.duration_since(context.now) < reserve)
         || rotation::is_outdated(context, machine)
+        || accepts_removed_provider(context, machine)
         || eviction::is_displaced(context, machine)
         || removal::is_made_by_restore(context, machine)
         || has_lost_endpoint(context, machine)
+}
+
+/// Removing an identity provider is a revocation, which only a new API server completes.
+fn accepts_removed_provider(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+    machine.role == Role::ControlPlane
+        && context.matches_template(machine) == Some(false)
+        && is_provider_removed(&context.desired.control_plane, context.previous)
 }
 
 /// After an edit of the host, the old one still works. After a change of address, it does not.

@@ -136,6 +136,17 @@ fn drains_scaling_and_revocation_do_not_wait() {
     assert!(world.usable_workers() == 5 && world.accepts_only_current_kubeconfig());
 }
 
+#[test]
+fn removal_of_the_identity_provider_does_not_wait() {
+    let oidc = json!({ "issuerURL": "https://sso.example", "clientID": "guest" });
+    let mut world =
+        outdated(weekly().with(|spec| spec.control_plane.oidc = from_value(oidc).unwrap()));
+    let before = instances(&world);
+    world.edit(|cluster| cluster.spec.control_plane.oidc = None);
+    assert_eq!(stopped(&mut world, &before), ["prod-cp-1"]);
+    assert!(world.awaits_window() && !world.status().access.unwrap().provider);
+}
+
 #[rstest]
 #[case::baked_image(true, &["prod-general-4"])]
 #[case::named_image(false, &["prod-cp-1", "prod-general-4"])]
