@@ -383,7 +383,7 @@ impl Pools<'_> {
         let machines = self.ordinals.machines.values();
         let active = machines.filter(|m| m.pool == machine.pool && !m.is_leaving());
         let pool = self.desired.pool(&machine.pool);
-        self.desired.asks_to_replace(&machine.name)
+        (self.desired.asks_to_replace(&machine.name) && !machine.is_unmanaged())
             || (machine.previous.is_some_and(|p| p.replacement_requested)
                 && pool.is_some_and(|pool| crate::facts::count(active.count()) > pool.replicas))
     }

@@ -112,6 +112,42 @@ fn cancelling_keeps_the_machine(
     assert!(!world.node_mut(machine).unwrap().unschedulable);
 }
 
+#[rstest]
+fn no_other_machine_goes_in_place_of_the_requested_one(#[values(false, true)] is_unmanaged: bool) {
+    let mut world = guest();
+    world.request(Replace, WORKER, true);
+    until_drained(&mut world, WORKER);
+    if !is_unmanaged {
+        // The workers' rollout waits for the control plane, which makes its surge a surplus.
+        world.set_strategy(WORKER, "Halted");
+        world.edit(|guest| guest.spec.control_plane.certificate_validity_period = "4000h".into());
+    }
+    let mut observed = world.observe();
+    observed.vms.get_mut(WORKER).unwrap().unmanaged = is_unmanaged;
+    let departures = world.dry_run_with(&observed).0.departures.unwrap();
+    assert_eq!(Vec::from_iter(departures.keys()), ["prod-general-3"]);
+}
+
+#[rstest]
+fn cancelling_during_an_eviction_removes_no_other_machine(
+    #[values(WORKER, "prod-general-3")] evicted: &str,
+) {
+    let mut world = guest();
+    world.request(Replace, WORKER, true);
+    until_drained(&mut world, WORKER);
+    world.request(Replace, WORKER, false);
+    let parallel = serde_json::json!({ "maxUnavailable": 2 });
+    world.edit(|guest| guest.spec.workers[0].rollout = serde_json::from_value(parallel).unwrap());
+    let mut observed = world.observe();
+    let vmi = observed.instances.get_mut(evicted).unwrap();
+    vmi.evicted_from.clone_from(&vmi.host);
+    let departures = world.dry_run_with(&observed).0.departures.unwrap();
+    assert!(
+        departures.keys().all(|name| name == "prod-general-3"),
+        "{departures:?}"
+    );
+}
+
 #[test]
 fn restarts_take_turns_and_can_be_repeated() {
     let mut world = guest();

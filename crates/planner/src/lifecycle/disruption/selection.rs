@@ -126,7 +126,7 @@ fn next_in_pool<'c, 'a>(
         })
         .collect();
     if reason == DisruptionReason::Surplus
-        && let Some(newest) = abandoned_replacement(context, machines)
+        && let Some(newest) = abandoned_replacement(context, pool)
     {
         candidates.retain(|m| m.name == newest.name);
     }
@@ -160,19 +160,20 @@ fn next_in_pool<'c, 'a>(
     Some(Disruption { machine, reason })
 }
 
-/// Returns the new machine of a replacement that was cancelled, or cut short by a freeze. It goes in
-/// place of a machine that has data.
+/// Returns the new machine of a replacement that was cancelled, was cut short by a freeze, or whose
+/// old machine must stay. It goes in place of a machine that has data.
 fn abandoned_replacement<'c, 'a>(
-    context: &Context<'_>,
-    machines: &[&'c MachineView<'a>],
+    context: &'c Context<'a>,
+    pool: &Pool,
 ) -> Option<&'c MachineView<'a>> {
-    let kept = machines
-        .iter()
-        .filter(|m| !(m.is_held_by_user() || m.is_unmanaged()));
-    let newest = *kept.max_by_key(|m| m.ordinal)?;
+    // Includes the machines that are being evicted, which may be either of the two.
+    let machines = context.members(&pool.name);
+    let is_held = |m: &MachineView<'_>| m.is_held_by_user() || m.is_unmanaged();
+    let removable = machines.iter().filter(|m| !is_held(m));
+    let newest = *removable.max_by_key(|m| m.ordinal)?;
     let stays = |m: &&MachineView<'_>| {
         let was_requested = m.previous.is_some_and(|p| p.replacement_requested);
-        (was_requested && !context.desired.asks_to_replace(&m.name))
+        (was_requested && (is_held(m) || !context.desired.asks_to_replace(&m.name)))
             || (context.is_deferred(m) && !newest.joined_before())
     };
     machines.iter().any(stays).then_some(newest)
