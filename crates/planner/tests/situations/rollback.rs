@@ -123,6 +123,19 @@ fn a_user_may_remove_a_newer_setting(#[values(false, true)] paused: bool) {
     assert!(world.is_ready());
 }
 
+#[test]
+fn a_take_back_may_omit_a_newer_setting() {
+    let mut world = with_time_zone();
+    world.orphan_and_take_back();
+    // The new GuestCluster never had the field, so no edit raises its generation.
+    alter(
+        &mut world,
+        &json!({ "spec": { "maintenance": { "timeZone": null } } }),
+    );
+    assert_eq!(complaint(&mut world), "");
+    assert!(world.is_ready());
+}
+
 /// A release without the check prunes status too, and users may edit the guest under it.
 #[rstest]
 fn a_pruned_setting_holds_the_machines_until_it_is_back(#[values(false, true)] had_check: bool) {

@@ -81,7 +81,12 @@ fn failing_replacements_are_no_progress() {
     until(&mut world, |world| {
         draining(world.cluster().unwrap()).eq(["prod-cp-1"])
     });
-    until(&mut world, |world| progress(world) > Some(1));
+    // A machine is chosen for removal once its replacement exists. Only the join is progress.
+    let nodes = |world: &World| world.observe().guest.known().unwrap().nodes.len();
+    assert_eq!((nodes(&world), progress(&world)), (1, Some(1)));
+    until(&mut world, |world| nodes(world) == 2);
+    world.run_until(1, |_, _| false);
+    assert!(progress(&world) > Some(1), "{}", world.log());
     until(&mut world, |world| progress(world).is_none());
 }
 
