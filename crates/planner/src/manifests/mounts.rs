@@ -44,7 +44,9 @@ pub(super) fn patches(
             let prefix = format!("{PATCHES}/{name}");
             let own = files.iter().filter(|file| file.path.starts_with(&prefix));
             let scripts = commands.iter().filter(|command| command.contains(&prefix));
-            let own: Vec<_> = own.flat_map(|file| &file.content).chain(scripts).collect();
+            // A patch from a Secret or ConfigMap may mount any file, so its component is left alone.
+            let own = own.map(|file| file.content.as_ref());
+            let own: Vec<_> = own.chain(scripts.map(Some)).collect::<Option<_>>()?;
             let is_mounted = |path: &str| {
                 mounted.contains(&path) || own.iter().any(|text| has_mount(text, path))
             };

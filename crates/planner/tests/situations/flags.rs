@@ -100,6 +100,22 @@ fn named_files_are_mounted(
     assert_eq!(found.join(" "), expected);
 }
 
+#[rstest]
+#[case::same_component("kube-apiserver", 0)]
+#[case::other_component("etcd", 1)]
+fn patch_of_unknown_content_keeps_its_mounts(#[case] target: &str, #[case] added: usize) {
+    let mut spec = flag("apiServer", "a", "/etc/a/one");
+    let paths = [
+        "/etc/a/one",
+        &format!("/etc/kubernetes/patches/{target}.yaml"),
+    ];
+    let file = |path| json!({ "path": path, "configMapKeyRef": { "name": "c", "key": "k" } });
+    spec["controlPlane"]["node"]["files"] = json!(paths.map(file));
+    let desired = desired(&spec);
+    let options = render::bootstrap_options(&desired, &desired.pools[0], None);
+    assert_eq!(options.files.len(), added);
+}
+
 fn notes(before: Option<&Value>, after: &Value) -> String {
     let current = before.map(desired);
     let change = Change {
