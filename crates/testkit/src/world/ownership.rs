@@ -124,6 +124,7 @@ impl World {
         let (Some(secret), Action::Annotate { annotations, .. }) = (secret, action) else {
             return;
         };
+        secret.signed_kubelet |= annotations.contains_key(labels::SIGNED_KUBELET);
         if let Some(text) = annotations.get(labels::JOIN_TURN) {
             secret.turn = guestcluster_planner::turns::Turn::parse(text);
         }
