@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use guestcluster_api::ConditionType;
+use guestcluster_api::rollout::RolloutPhase;
 use guestcluster_api::spec::Image;
 use guestcluster_planner::machines::recorded_pools;
 use guestcluster_planner::{Action, Plan};
@@ -207,6 +208,20 @@ fn fleet(seed: u64) -> Fleet {
     fleet
 }
 
+/// A guest that the rollout has just released must run before the clock jumps past its deadline.
+fn finish_stage(fleet: &mut Fleet) {
+    if fleet.reconcile() == RolloutPhase::Updating {
+        let now = fleet.guests.iter().map(World::now).max().unwrap();
+        for (guest, world) in GUESTS.iter().zip(&mut fleet.guests) {
+            world.skip(now.duration_since(world.now()));
+            guest.run(world);
+        }
+        fleet.reconcile();
+    }
+    let status = fleet.rollout.status.as_ref().unwrap();
+    assert!(!status.phase.is_stalled(), "{status:?}");
+}
+
 fn simulate(seed: u64, length: i64) {
     let (mut fleet, mut own) = (fleet(seed), GUESTS[3].create(seed));
     let (mut version, mut seen) = (String::new(), BTreeMap::<_, u32>::new());
@@ -245,8 +260,7 @@ fn simulate(seed: u64, length: i64) {
                 *seen.entry((guest.name, "drained")).or_default() += 1;
             }
         }
-        let phase = fleet.reconcile();
-        assert!(!phase.is_stalled(), "{now}: {:?}", fleet.rollout.status);
+        finish_stage(&mut fleet);
     }
     println!("seed {seed}: {seen:?}");
     for event in [
@@ -257,12 +271,16 @@ fn simulate(seed: u64, length: i64) {
     ] {
         assert!(seen.contains_key(&event), "{event:?} never happened");
     }
-    for world in fleet.guests.iter().chain([&own]) {
+    check_current(&fleet, &own, &version, length);
+}
+
+fn check_current(fleet: &Fleet, own: &World, version: &str, length: i64) {
+    for world in fleet.guests.iter().chain([own]) {
         let status = world.status();
         let mut machines = recorded_pools(&status).flat_map(|(_, machines)| machines);
         ensure(
             world,
-            machines.all(|m| m.version.as_ref() == Some(&version)),
+            machines.all(|m| m.version.as_deref() == Some(version)),
             "it missed an upgrade",
         );
     }
