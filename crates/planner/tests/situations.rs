@@ -19,6 +19,7 @@ mod corrected_spec;
 mod corrections;
 mod credentials;
 mod damaged_record;
+mod decisions;
 mod default_images;
 mod deletion;
 mod devices;
