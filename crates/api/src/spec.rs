@@ -239,7 +239,7 @@ pub struct GuestClusterSpec {
     #[serde(default)]
     pub repair: Repair,
 
-    /// Maintenance windows, and settings for host drains.
+    /// Settings for host drains.
     #[serde(default)]
     pub maintenance: Maintenance,
 

@@ -6,4 +6,3 @@ pub(crate) mod drains;
 pub(crate) mod headroom;
 pub(crate) mod maintenance;
 pub(crate) mod preview;
-pub(crate) mod upkeep;

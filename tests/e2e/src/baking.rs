@@ -2,7 +2,6 @@
 
 pub(crate) mod minors;
 pub(crate) mod node;
-mod refresh;
 mod repair;
 
 use std::path::Path;
@@ -33,7 +32,6 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(create_upgrade_and_repair, faults),
         scenario!(repair::keep_a_working_image, faults),
         scenario!(share_and_refresh, faults),
-        scenario!(refresh::refresh_halts_at_canary, faults),
         scenario!(report_failures, faults),
     ]
 }

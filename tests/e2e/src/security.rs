@@ -2,7 +2,6 @@
 
 mod identity;
 mod kubelets;
-pub(crate) mod withdrawal;
 
 use std::collections::BTreeSet;
 

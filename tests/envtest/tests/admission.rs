@@ -16,7 +16,6 @@ mod least_privilege;
 mod limits;
 mod orphaning;
 mod platforms;
-mod restore;
 mod rules;
 mod tenants;
 mod volumes;

@@ -116,8 +116,9 @@ impl Context {
             desired: &desired,
         };
         let previous = cluster.status.clone().unwrap_or_default();
-        let invalid = report::unusable(cluster, errors.as_ref(), now());
-        let is_invalid = invalid.is_some();
+        let invalid = errors
+            .as_ref()
+            .map(|errors| report::invalid(cluster, errors, &previous, now()));
         // A running guest is still maintained, using the valid parts of its spec.
         if let Some(status) = invalid.as_ref().filter(|status| !status.initialised) {
             self.reporter()
@@ -159,7 +160,7 @@ impl Context {
             status: &status,
             now,
         };
-        self.execute_and_report(run, is_invalid, state).await
+        self.execute_and_report(run, errors.is_some(), state).await
     }
 
     async fn execute_and_report(
@@ -286,12 +287,7 @@ fn is_settled(plan: &Plan, requeue: Requeue) -> bool {
         Requeue::OnChange | Requeue::Gone => true,
         Requeue::After(wait) => wait >= SETTLED_REQUEUE.mul_f64(0.8),
     };
-    // The wait for a window can last for weeks.
-    let is_held = plan
-        .holds
-        .iter()
-        .any(|h| h.reason != guestcluster_api::Reason::AwaitingWindow);
-    plan.actions.is_empty() && !is_held && is_idle
+    plan.actions.is_empty() && plan.holds.is_empty() && is_idle
 }
 
 fn log(run: &Reconcile<'_>, execution: &Execution, requeue: Requeue) {

@@ -11,6 +11,7 @@ mod health;
 mod history;
 pub(crate) mod pod;
 mod policy;
+pub(crate) mod schedule;
 mod storage;
 mod task;
 pub(crate) mod upgrade;

@@ -24,8 +24,6 @@ pub enum DisruptionReason {
     Displaced,
     /// Its pool is scaling down.
     Surplus,
-    /// A user asked for its restart. It keeps its disks.
-    Restart,
 }
 
 impl DisruptionReason {
@@ -38,15 +36,15 @@ impl DisruptionReason {
         Self::Surplus,
     ];
 
-    /// Returns whether the machine only moves or restarts, keeping its disks.
+    /// Returns whether the machine only moves, keeping its disks.
     pub const fn is_temporary(self) -> bool {
-        matches!(self, Self::Evicted | Self::CoLocated | Self::Restart)
+        matches!(self, Self::Evicted | Self::CoLocated)
     }
 
     /// Returns the value used in status.
     pub const fn as_str(self) -> &'static str {
         guestcluster_api::variant_name! { self =>
-            Evicted CoLocated Lost Unhealthy Outdated Displaced Surplus Restart
+            Evicted CoLocated Lost Unhealthy Outdated Displaced Surplus
         }
     }
 
@@ -66,7 +64,6 @@ impl DisruptionReason {
             Self::Unhealthy => Reason::Unhealthy,
             Self::Outdated => Reason::Outdated,
             Self::Surplus => Reason::Surplus,
-            Self::Restart => Reason::Restarting,
         }
     }
 
@@ -80,7 +77,6 @@ impl DisruptionReason {
             Self::Evicted => "Evicting",
             Self::CoLocated => "Moving",
             Self::Surplus => "Removing",
-            Self::Restart => "Restarting",
             Self::Lost | Self::Unhealthy | Self::Outdated | Self::Displaced => "Replacing",
         };
         format!("{verb} {machine} ({cause})")
@@ -96,7 +92,6 @@ impl DisruptionReason {
             Self::Outdated => "outdated",
             Self::Displaced => "adopted machines cannot move or restart",
             Self::Surplus => "scale-down",
-            Self::Restart => "requested",
         }
     }
 }

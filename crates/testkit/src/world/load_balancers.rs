@@ -4,7 +4,6 @@ use guestcluster_api::labels;
 use guestcluster_planner::action::LoadBalancerAction;
 use guestcluster_planner::load_balancers::GuestService;
 use guestcluster_planner::observed::{Observed, Probe};
-use guestcluster_planner::probes::needs_services;
 use serde_json::Value;
 
 use super::World;
@@ -16,7 +15,8 @@ impl World {
     }
 
     fn mirrors_services(&self) -> bool {
-        self.in_force()
+        self.cluster
+            .as_ref()
             .is_some_and(|c| c.spec.load_balancers.enabled)
     }
 
@@ -30,9 +30,12 @@ impl World {
     }
 
     pub(super) fn probe_services(&self) -> Probe<Vec<GuestService>> {
-        if !self
-            .in_force()
-            .is_some_and(|cluster| needs_services(&cluster, &self.objects.services))
+        if !self.mirrors_services()
+            && self
+                .objects
+                .services
+                .values()
+                .all(|s| s.mirrored_ports.is_none())
         {
             return Probe::NotAsked;
         }

@@ -289,9 +289,6 @@ impl World {
                     self.return_to_old_data();
                 }
                 self.set_strategy(&vm.name, strategy);
-                if let Some(vm) = self.objects.vms.get_mut(&vm.name) {
-                    vm.halted_by_restore = *strategy == "Halted";
-                }
             }
         }
     }
@@ -340,12 +337,7 @@ impl World {
         }
     }
 
-    pub(super) fn is_in_backup(&self, machine: &str) -> bool {
-        let mut backup = self.restores.backup.iter();
-        backup.any(|guest| guest.nodes.contains_key(machine))
-    }
-
-    pub(super) fn is_replaced(&self, object: &str) -> bool {
+    fn is_replaced(&self, object: &str) -> bool {
         self.is_of(object, |restore| &restore.replaced_machines)
     }
 

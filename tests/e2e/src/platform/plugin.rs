@@ -1,6 +1,5 @@
 //! The kubectl plugin on fake guests, as an administrator and as a tenant.
 
-pub mod machine;
 mod user;
 
 use anyhow::{Context as _, Result, ensure};

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use guestcluster_api::labels::managers::GUEST_MANIFESTS;
 use guestcluster_planner::addons::inventory::{Entry, Inventory, ObjectId};
-use guestcluster_planner::addons::sync::GuestObjects;
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::clock::{Instant, monotonic};
 use guestcluster_shell::error::Error as CallError;
@@ -42,28 +41,13 @@ impl<'a> ObjectClient<'a> {
             resources: BTreeMap::new(),
         }
     }
-}
 
-impl GuestObjects for ObjectClient<'_> {
-    type Error = Error;
-
-    fn rejection(error: &Error) -> Option<&Status> {
-        rejection(error)
-    }
-
-    fn explain(error: &Error) -> String {
-        error.explain()
-    }
-
-    fn log(addon: &str, id: &ObjectId, verb: &str) {
-        tracing::info!(addon, resource = %id, "{verb} add-on object");
-    }
-
-    fn start_phase(&mut self) {
+    pub fn start_phase(&mut self) {
         self.deadline = monotonic() + PHASE_TIMEOUT;
     }
 
-    async fn locate(
+    /// Returns the ID with its effective namespace, and the URL path. `None` if the kind is not served.
+    pub async fn locate(
         &mut self,
         id: &ObjectId,
         version: &str,
@@ -107,7 +91,12 @@ impl GuestObjects for ObjectClient<'_> {
             }))
     }
 
-    async fn relocate(&mut self, id: &ObjectId, version: &str) -> Result<Option<String>, Error> {
+    /// Returns the path of a recorded object, whose version may no longer be served.
+    pub async fn relocate(
+        &mut self,
+        id: &ObjectId,
+        version: &str,
+    ) -> Result<Option<String>, Error> {
         let mut found = self.locate(id, version).await?;
         if found.is_none()
             && let Some(group) = self.get(&format!("/apis/{}", id.group)).await?
@@ -118,20 +107,21 @@ impl GuestObjects for ObjectClient<'_> {
         Ok(found.map(|(_, path)| path))
     }
 
-    async fn get(&self, path: &str) -> Result<Option<Value>, Error> {
+    pub async fn get(&self, path: &str) -> Result<Option<Value>, Error> {
         optional(self.send(Method::GET, path, "").await)
     }
 
-    async fn get_metadata(&self, path: &str) -> Result<Option<Value>, Error> {
+    /// Returns only what pruning needs, so that an object of any size can be pruned.
+    pub async fn get_metadata(&self, path: &str) -> Result<Option<Value>, Error> {
         let text = optional(self.send_text(Method::GET, path, "").await)?;
         text.as_deref().map(response::metadata).transpose()
     }
 
-    async fn apply(&self, path: &str, body: &str) -> Result<Value, Error> {
+    pub async fn apply(&self, path: &str, body: &str) -> Result<Value, Error> {
         self.send(Method::PATCH, path, body).await
     }
 
-    async fn delete(&self, path: &str, live: &Value) -> Result<(), Error> {
+    pub async fn delete(&self, path: &str, live: &Value) -> Result<(), Error> {
         let options = json!({ "propagationPolicy": "Background", "preconditions": { "uid": live["metadata"]["uid"] } });
         optional(
             self.send_text(Method::DELETE, path, &options.to_string())
@@ -140,7 +130,8 @@ impl GuestObjects for ObjectClient<'_> {
         .map(drop)
     }
 
-    async fn read_inventory(&self) -> Result<Inventory, Error> {
+    /// A damaged inventory counts as empty, which prunes nothing.
+    pub async fn read_inventory(&self) -> Result<Inventory, Error> {
         let secret = self.get(INVENTORY).await?.unwrap_or_default();
         let bytes: ByteString =
             serde_json::from_value(secret["data"]["inventory"].clone()).unwrap_or_default();
@@ -148,7 +139,7 @@ impl GuestObjects for ObjectClient<'_> {
         Ok(entries.into_iter().collect())
     }
 
-    async fn write_inventory(&self, inventory: &Inventory) -> Result<(), Error> {
+    pub async fn write_inventory(&self, inventory: &Inventory) -> Result<(), Error> {
         let bytes = ByteString(
             json!(inventory.iter().collect::<Vec<_>>())
                 .to_string()
@@ -161,9 +152,7 @@ impl GuestObjects for ObjectClient<'_> {
         });
         self.apply(INVENTORY, &secret.to_string()).await.map(drop)
     }
-}
 
-impl ObjectClient<'_> {
     async fn send(&self, method: Method, path: &str, body: &str) -> Result<Value, Error> {
         response::parse(&self.send_text(method, path, body).await?)
     }
@@ -203,7 +192,7 @@ impl ObjectClient<'_> {
 }
 
 /// Returns the guest's response, if it sent one.
-fn rejection(error: &Error) -> Option<&Status> {
+pub(super) fn rejection(error: &Error) -> Option<&Status> {
     match error {
         Error::Guest(CallError::Kube {
             source: kube::Error::Api(status),

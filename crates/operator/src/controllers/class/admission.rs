@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use guestcluster_api::class::AppliedClass;
 use guestcluster_api::{GuestCluster, Reason};
-use guestcluster_planner::class::rollout::{releases, with_refresh};
+use guestcluster_planner::class::rollout::releases;
 use guestcluster_planner::class::{frozen, guest_status, needs_admission, refuse_restore, reject};
-use guestcluster_planner::credentials::only_revokes;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::clock::now;
@@ -55,10 +54,9 @@ impl Admission<'_> {
         if written? || self.check_restore(key, cluster).await? {
             return Ok(Some(Requeue::After(Duration::ZERO)));
         }
-        let is_rejected = !only_revokes(cluster)
-            && cluster
-                .class()
-                .is_some_and(|class| class.effective_spec.is_none());
+        let is_rejected = cluster
+            .class()
+            .is_some_and(|class| class.effective_spec.is_none());
         if is_rejected {
             self.states.health.forget(key);
         }
@@ -138,14 +136,6 @@ impl Admission<'_> {
                 .iter()
                 .any(|rollout| releases(rollout, class, cluster))
         })?;
-        let class = self.stores.class_of(&next);
-        let next = with_refresh(
-            next,
-            cluster,
-            class.as_deref(),
-            rollouts.iter().map(AsRef::as_ref),
-            now(),
-        );
         if next.name.is_none()
             || previous.is_some_and(|class| class.effective_spec == next.effective_spec)
         {

@@ -199,7 +199,6 @@ fn severity(
         ConditionType::BackupHealthy
         | ConditionType::StorageSpread
         | ConditionType::MtuVerified
-        | ConditionType::NodesHealthy
         | ConditionType::InSync => match (was, &*after.status) {
             (_, "False") => Severity::Warning,
             ("False", "True") => Severity::Normal,

@@ -10,29 +10,27 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::labels::ADDON_NAME;
 use guestcluster_api::status::{AddonPhase, AddonStatus};
+use guestcluster_planner::addons::inventory::{Entry, Inventory, ObjectId, fingerprint};
+use guestcluster_planner::addons::manifest::Manifest;
+use guestcluster_planner::addons::readiness::waiting_for;
+use guestcluster_planner::addons::{Addon, MAX_REMOVED, Request, Source};
+use guestcluster_planner::security::GROUP_BINDINGS;
 use kube::core::Status;
+use tracing::info;
 
-use super::MAX_REMOVED;
-use super::guest_objects::GuestObjects;
-use super::inventory::{Entry, Inventory, ObjectId, fingerprint};
-use super::manifest::Manifest;
-use super::readiness::waiting_for;
-use super::refusal;
-use crate::model::addons::{Addon, Request, Source};
-use crate::model::security::GROUP_BINDINGS;
-
-/// An add-on with its objects, or with what the user must fix.
-pub type Loaded<'a> = (&'a Addon, Result<Vec<Manifest>, String>);
+use super::client::{ObjectClient, rejection};
+use super::sources::Loaded;
+use crate::error::Error;
 
 /// Built-in objects of these kinds are recreated when an immutable field changes.
 const RECREATED: [&str; 2] = ["StorageClass", "CSIDriver"];
 
 /// Syncs the add-ons, and returns their state. Fails only if the inventory cannot be read.
-pub async fn sync<C: GuestObjects>(
-    client: C,
+pub(super) async fn sync(
+    client: ObjectClient<'_>,
     addons: &[Loaded<'_>],
     Request { epoch, held, .. }: &Request,
-) -> Result<Vec<AddonStatus>, C::Error> {
+) -> Result<Vec<AddonStatus>, Error> {
     let stored = client.read_inventory().await?;
     let mut run = Run {
         client,
@@ -67,7 +65,7 @@ pub async fn sync<C: GuestObjects>(
                 change.id.is_secret() || matches!(change.addon.source, Source::Secret(..));
             run.fail(
                 &change.addon.name,
-                &describe::<C>("apply", &change.id, &error, is_secret),
+                &describe("apply", &change.id, &error, is_secret),
             );
         }
     }
@@ -84,8 +82,8 @@ pub async fn sync<C: GuestObjects>(
     Ok(report)
 }
 
-struct Run<'a, C> {
-    client: C,
+struct Run<'a> {
+    client: ObjectClient<'a>,
     epoch: &'a str,
     inventory: Inventory,
     /// The inventory as the guest has it.
@@ -108,7 +106,7 @@ struct Change<'a> {
     exists: bool,
 }
 
-impl<C: GuestObjects> Run<'_, C> {
+impl Run<'_> {
     async fn compare_all<'m>(
         &mut self,
         addon: &'m Addon,
@@ -123,10 +121,7 @@ impl<C: GuestObjects> Run<'_, C> {
                 Ok(change) => changes.extend(change),
                 Err(error) => {
                     self.mark_unresolved(addon, &manifest.id);
-                    self.fail(
-                        &addon.name,
-                        &describe::<C>("read", &manifest.id, &error, false),
-                    );
+                    self.fail(&addon.name, &describe("read", &manifest.id, &error, false));
                 }
             }
         }
@@ -146,7 +141,7 @@ impl<C: GuestObjects> Run<'_, C> {
         addon: &'m Addon,
         manifest: &'m Manifest,
         prune: bool,
-    ) -> Result<Option<Change<'m>>, C::Error> {
+    ) -> Result<Option<Change<'m>>, Error> {
         let Some((id, path)) = self.client.locate(&manifest.id, &manifest.version).await? else {
             let (id, version) = (&manifest.id, &manifest.version);
             self.mark_unresolved(addon, id);
@@ -171,8 +166,7 @@ impl<C: GuestObjects> Run<'_, C> {
         entry.prune = prune;
         self.epoch.clone_into(&mut entry.epoch);
         if let Some(live) = live.filter(|live| fingerprint(manifest, live) == entry.applied) {
-            let cause = refusal::explain(&self.client, &addon.source, &id, &live).await;
-            self.wait(&addon.name, cause);
+            self.wait(&addon.name, waiting_for(&id, &live));
             return Ok(None);
         }
         Ok(Some(Change {
@@ -184,7 +178,7 @@ impl<C: GuestObjects> Run<'_, C> {
         }))
     }
 
-    async fn apply(&mut self, change: &Change<'_>) -> Result<(), C::Error> {
+    async fn apply(&mut self, change: &Change<'_>) -> Result<(), Error> {
         let Change {
             addon,
             manifest,
@@ -200,7 +194,7 @@ impl<C: GuestObjects> Run<'_, C> {
             && result
                 .as_ref()
                 .err()
-                .and_then(C::rejection)
+                .and_then(rejection)
                 .is_some_and(Status::is_invalid)
             && let Some(live) = self.client.get(path).await?
         {
@@ -208,7 +202,7 @@ impl<C: GuestObjects> Run<'_, C> {
             result = self.client.apply(path, &manifest.body).await;
         }
         let live = result?;
-        C::log(&addon.name, id, "applied");
+        info!(addon = addon.name, resource = %id, "applied add-on object");
         self.inventory.entry(id.clone()).or_default().applied = fingerprint(manifest, &live);
         self.wait(&addon.name, waiting_for(id, &live));
         Ok(())
@@ -249,9 +243,7 @@ impl<C: GuestObjects> Run<'_, C> {
                         &entry.addon,
                         Some(format!("waiting for the finalizers of {id}")),
                     ),
-                    Err(error) => {
-                        self.fail(&entry.addon, &describe::<C>("delete", &id, &error, false))
-                    }
+                    Err(error) => self.fail(&entry.addon, &describe("delete", &id, &error, false)),
                 }
                 waiting.insert(entry.addon, id.rank());
             }
@@ -260,7 +252,7 @@ impl<C: GuestObjects> Run<'_, C> {
 
     /// Returns false while finalizers remain. Keeps an object without our label: a user has
     /// replaced or claimed it.
-    async fn delete(&mut self, id: &ObjectId, entry: &Entry) -> Result<bool, C::Error> {
+    async fn delete(&mut self, id: &ObjectId, entry: &Entry) -> Result<bool, Error> {
         if entry.is_prunable(id)
             && !entry.may_be_restored(self.epoch)
             && let Some(path) = self.client.relocate(id, &entry.version).await?
@@ -269,7 +261,7 @@ impl<C: GuestObjects> Run<'_, C> {
         {
             if live["metadata"]["deletionTimestamp"].is_null() {
                 self.client.delete(&path, &live).await?;
-                C::log(&entry.addon, id, "pruned");
+                info!(addon = entry.addon, resource = %id, "pruned add-on object");
             }
             return Ok(live["metadata"]["finalizers"][0].is_null());
         }
@@ -292,7 +284,7 @@ impl<C: GuestObjects> Run<'_, C> {
             .filter(|(id, entry)| self.stored.get(id) != Some(entry));
         let addons: BTreeSet<_> = unsaved.map(|(_, entry)| entry.addon.clone()).collect();
         for addon in addons {
-            self.fail(&addon, &C::explain(&error));
+            self.fail(&addon, &error.explain());
         }
         false
     }
@@ -334,14 +326,9 @@ impl<C: GuestObjects> Run<'_, C> {
 }
 
 /// The server's message can quote values, so only the field names of secret objects are shown.
-fn describe<C: GuestObjects>(
-    verb: &str,
-    id: &ObjectId,
-    error: &C::Error,
-    is_secret: bool,
-) -> String {
-    let cause = match C::rejection(error) {
-        None => return C::explain(error),
+fn describe(verb: &str, id: &ObjectId, error: &Error, is_secret: bool) -> String {
+    let cause = match rejection(error) {
+        None => return error.explain(),
         Some(status) if is_secret && status.code != 404 => {
             let causes = status.details.iter().flat_map(|details| &details.causes);
             let words: Vec<_> = [&*status.reason]
