@@ -153,7 +153,7 @@ admission:
   operator: Enforce
   # Reserve for administrators the settings that affect other tenants: Enforce, Audit or Off.
   tenants: Enforce
-  # Warn of edits of a GuestCluster that destroy data.
+  # Warn of edits of a GuestCluster that destroy data, end credentials or undo hardening.
   warnings: true
   tenantLimits:
     # Highest value of a PriorityClass that a tenant may name. The default is just below that of
@@ -179,7 +179,8 @@ resources:
     cpu: 100m
     memory: 64Mi
   limits:
-    memory: 256Mi
+    # About twice what 1,000 idle guests take.
+    memory: 512Mi
 
 # Scheduling of the operator Pods. Prefer management nodes that run no guest VMs.
 nodeSelector: {}

@@ -99,6 +99,52 @@ spec:
                 description: Version of the guests that set no `spec.version`.
                 maxLength: 20
                 type: string
+              endOfSupport:
+                description: When Kubernetes versions stop being supported. A guest that still runs one raises an alert.
+                items:
+                  description: The end of support for a Kubernetes version.
+                  properties:
+                    date:
+                      description: The first day without support, in UTC, such as `2027-10-27`.
+                      format: date
+                      maxLength: 10
+                      type: string
+                    version:
+                      description: A minor such as `v1.34`, or a patch release. It need not be on offer.
+                      maxLength: 20
+                      pattern: ^v1([.](0|[1-9][0-9]*)){1,2}$
+                      type: string
+                  required:
+                  - date
+                  - version
+                  type: object
+                maxItems: 64
+                type: array
+                x-kubernetes-list-map-keys:
+                - version
+                x-kubernetes-list-type: map
+              imageRefresh:
+                description: When a GuestClusterRollout of this revision moves the guests to freshly baked node images.
+                nullable: true
+                properties:
+                  after:
+                    description: Once this time (RFC 3339) has passed, the images that were baked before it are replaced.
+                    format: date-time
+                    maxLength: 35
+                    nullable: true
+                    pattern: ^[0-8][-0-9]{9}[Tt][0-9:]{8}([.][0-9]{1,9})?([Zz]|[-+][01][0-9]:[0-5][0-9])$
+                    type: string
+                  maxAgeDays:
+                    description: Once a guest's image is this old, the images of all guests are replaced.
+                    format: int32
+                    maximum: 3650.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                type: object
+                x-kubernetes-validations:
+                - message: "imageRefresh needs after or maxAgeDays: set one, or remove it"
+                  rule: has(self.after) || has(self.maxAgeDays)
               quota:
                 description: Limits on each tenant's guests of this class. A change takes effect without a rollout.
                 nullable: true
@@ -125,7 +171,7 @@ spec:
                     type: string
                 type: object
               revision:
-                description: "Name of this revision, such as `\"2\"`. It must change with every edit except of quotas. New\nguests get the current revision, and existing ones keep theirs until a rollout moves them."
+                description: "Name of this revision, such as `\"2\"`. It must change with every edit except of quotas,\n`imageRefresh` and `endOfSupport`. New guests get the current revision, and existing ones keep\ntheirs until a rollout moves them."
                 maxLength: 63
                 pattern: ^[A-Za-z0-9][-A-Za-z0-9_.]*$
                 type: string
@@ -1481,6 +1527,12 @@ spec:
                     type: object
                   maintenance:
                     properties:
+                      frozenUntil:
+                        format: date-time
+                        maxLength: 35
+                        nullable: true
+                        pattern: ^[0-8][-0-9]{9}[Tt][0-9:]{8}([.][0-9]{1,9})?([Zz]|[-+][01][0-9]:[0-5][0-9])$
+                        type: string
                       latencyTimeoutSeconds:
                         format: int32
                         maximum: 3600.0
@@ -1497,6 +1549,31 @@ spec:
                             - message: bandwidthPerMigration must be a quantity of at least 1Mi (bytes per second), such as 1Gi
                               rule: isQuantity(self) && quantity(self).compareTo(quantity('1Mi')) >= 0
                         type: object
+                      timeZone:
+                        maxLength: 64
+                        nullable: true
+                        pattern: ^[A-Za-z][-+_/A-Za-z0-9]*$
+                        type: string
+                      windows:
+                        items:
+                          properties:
+                            durationMinutes:
+                              format: int64
+                              maximum: 10080.0
+                              minimum: 1.0
+                              type: integer
+                            schedule:
+                              maxLength: 100
+                              type: string
+                              x-kubernetes-validations:
+                              - message: write five cron fields, such as '0 3 * * *', or a macro such as @daily
+                                rule: self.matches('^(@(yearly|annually|monthly|weekly|daily|midnight|hourly)|[-0-9A-Za-z*?,/]+( +[-0-9A-Za-z*?,/]+){4})$')
+                          required:
+                          - durationMinutes
+                          - schedule
+                          type: object
+                        maxItems: 16
+                        type: array
                     type: object
                   maxPerHostPolicy:
                     enum:
@@ -2949,7 +3026,7 @@ spec:
               rule: self.versions.all(v, !has(v.sizeImages) || v.sizeImages.all(i, self.sizes.exists(s, s.name == i.size)))
             - message: size names must be unique
               rule: self.sizes.all(s, self.sizes.exists_one(o, o.name == s.name))
-            - message: "only quotas can change within a revision: give spec.revision a new value"
+            - message: "only quotas, imageRefresh and endOfSupport can change within a revision: give spec.revision a new value"
               rule: self.revision != oldSelf.revision || (self.defaultVersion == oldSelf.defaultVersion && self.versions == oldSelf.versions && self.template == oldSelf.template && self.workerTemplate == oldSelf.workerTemplate && self.sizes == oldSelf.sizes && self.addonNamespace == oldSelf.addonNamespace && self.allowedOverrides == oldSelf.allowedOverrides)
           status:
             default:

@@ -198,7 +198,7 @@ spec:
                       minimum: 1.0
                       type: integer
                     schedule:
-                      description: When the window opens, in CronJob syntax and UTC.
+                      description: When the window opens, in CronJob syntax. The time is UTC, or a guest's `timeZone`.
                       maxLength: 100
                       type: string
                       x-kubernetes-validations:
@@ -279,7 +279,7 @@ spec:
                       maxLength: 32768
                       type: string
                     since:
-                      description: When the guest entered its state.
+                      description: When the guest entered its state. Absent while its update waits for its own window.
                       format: date-time
                       maxLength: 32768
                       nullable: true
@@ -305,6 +305,12 @@ spec:
                   type: object
                 maxItems: 10000
                 type: array
+              imagesAfter:
+                description: "With `imageRefresh` in the class: node images that were baked before this time are replaced."
+                format: date-time
+                maxLength: 32768
+                nullable: true
+                type: string
               observedGeneration:
                 description: The `metadata.generation` that this status reflects.
                 format: int64

@@ -1526,8 +1526,15 @@ spec:
               maintenance:
                 default:
                   migration: {}
-                description: Settings for host drains.
+                description: Maintenance windows, and settings for host drains.
                 properties:
+                  frozenUntil:
+                    description: No planned replacement starts before this time (RFC 3339).
+                    format: date-time
+                    maxLength: 35
+                    nullable: true
+                    pattern: ^[0-8][-0-9]{9}[Tt][0-9:]{8}([.][0-9]{1,9})?([Zz]|[-+][01][0-9]:[0-5][0-9])$
+                    type: string
                   latencyTimeoutSeconds:
                     description: "How long a move waits for the latency of the guest's API to return to normal. With 0, it does\nnot wait. Default: 300."
                     format: int32
@@ -1548,6 +1555,36 @@ spec:
                         - message: bandwidthPerMigration must be a quantity of at least 1Mi (bytes per second), such as 1Gi
                           rule: isQuantity(self) && quantity(self).compareTo(quantity('1Mi')) >= 0
                     type: object
+                  timeZone:
+                    description: "Time zone of `windows`, such as `Europe/Berlin`. Default: UTC."
+                    maxLength: 64
+                    nullable: true
+                    pattern: ^[A-Za-z][-+_/A-Za-z0-9]*$
+                    type: string
+                  windows:
+                    description: "When planned replacements of machines may start. Default: at any time."
+                    items:
+                      description: A maintenance window.
+                      properties:
+                        durationMinutes:
+                          description: How long it stays open.
+                          format: int64
+                          maximum: 10080.0
+                          minimum: 1.0
+                          type: integer
+                        schedule:
+                          description: When the window opens, in CronJob syntax. The time is UTC, or a guest's `timeZone`.
+                          maxLength: 100
+                          type: string
+                          x-kubernetes-validations:
+                          - message: write five cron fields, such as '0 3 * * *', or a macro such as @daily
+                            rule: self.matches('^(@(yearly|annually|monthly|weekly|daily|midnight|hourly)|[-0-9A-Za-z*?,/]+( +[-0-9A-Za-z*?,/]+){4})$')
+                      required:
+                      - durationMinutes
+                      - schedule
+                      type: object
+                    maxItems: 16
+                    type: array
                 type: object
               maxPerHostPolicy:
                 description: "`Report` (the default): violations of `maxPerHost` appear in `PlacementHealthy`. `Enforce`:\nthe scheduler also keeps this guest's machines off hosts that have reached the lowest\n`maxPerHost` of its pools. With `Enforce`, a change of either replaces all machines."
@@ -3225,6 +3262,23 @@ spec:
             description: Observed state of the GuestCluster.
             nullable: true
             properties:
+              access:
+                description: Whom the guest may accept. Present once it has had an identity provider or group bindings.
+                nullable: true
+                properties:
+                  bindings:
+                    description: The groups that may be bound, as `ROLE/GROUP`. Absent until the guest has responded.
+                    items:
+                      maxLength: 32768
+                      type: string
+                    maxItems: 10000
+                    nullable: true
+                    type: array
+                  provider:
+                    default: false
+                    description: An API server may accept the tokens of an identity provider.
+                    type: boolean
+                type: object
               addons:
                 description: State of each add-on. A removed add-on is listed until its objects are pruned.
                 items:
@@ -3346,6 +3400,18 @@ spec:
                   effectiveSpec:
                     description: "The last accepted spec merged with the class, as JSON. `deletion`, `paused`, `restore` and\n`rolloutAfter` always come from `spec`."
                     maxLength: 1048576
+                    nullable: true
+                    type: string
+                  futureRolloutAfter:
+                    description: "`spec.rolloutAfter` while it lies in the future, and `imagesAfter` applies instead."
+                    format: date-time
+                    maxLength: 32768
+                    nullable: true
+                    type: string
+                  imagesAfter:
+                    description: The time of the last image refresh that has reached the guest. It acts like `spec.rolloutAfter`.
+                    format: date-time
+                    maxLength: 32768
                     nullable: true
                     type: string
                   inherited:
@@ -3549,6 +3615,11 @@ spec:
                           maxLength: 32768
                           nullable: true
                           type: string
+                        instance:
+                          description: UID of its latest VMI, once it has restarted.
+                          maxLength: 32768
+                          nullable: true
+                          type: string
                         leaving:
                           description: "Why the machine is being removed: `Lost`, `Unhealthy`, `Outdated`, `Displaced` or `Surplus`."
                           maxLength: 32768
@@ -3562,6 +3633,9 @@ spec:
                           description: "Lifecycle phase: `Wanted` (name reserved), `Creating`, `Booting`, `Joined`, `Ready`,\n`Unhealthy`, `Stopped`, `Failed` or `Leaving`."
                           maxLength: 32768
                           type: string
+                        replacementRequested:
+                          description: A user has asked for its replacement. If that is cancelled, this stays until the new machine is gone.
+                          type: boolean
                         unhealthySince:
                           description: When the machine became unhealthy.
                           format: date-time
@@ -3635,6 +3709,13 @@ spec:
                     nullable: true
                     type: string
                 type: object
+              defaultImages:
+                additionalProperties:
+                  maxLength: 32768
+                  type: string
+                description: "The default images of flannel, the policy engine and the CSI driver as of the guest's last\nrollout. A component that is not listed has its first default."
+                maxProperties: 10000
+                type: object
               endpoint:
                 description: "`host:port` of the guest's API."
                 maxLength: 32768
@@ -3683,6 +3764,42 @@ spec:
                 - machine
                 - pod
                 type: object
+              newerSettings:
+                description: The fields in use that an older operator may not know.
+                nullable: true
+                properties:
+                  effective:
+                    description: Their paths in the spec in force, which includes the class.
+                    items:
+                      maxLength: 32768
+                      type: string
+                    maxItems: 10000
+                    type: array
+                  generation:
+                    description: The `metadata.generation` that they were read from.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  missing:
+                    description: Those that the operator does not know, or that an older CRD has pruned.
+                    items:
+                      maxLength: 32768
+                      type: string
+                    maxItems: 10000
+                    type: array
+                  prunedRevision:
+                    description: A class revision that an older CRD may have pruned. The next one must keep these fields.
+                    maxLength: 32768
+                    nullable: true
+                    type: string
+                  requested:
+                    description: Their paths in `spec`.
+                    items:
+                      maxLength: 32768
+                      type: string
+                    maxItems: 10000
+                    type: array
+                type: object
               nextNodeImage:
                 description: The baked image that the guest moves to, once every pool can clone it.
                 nullable: true
@@ -3722,6 +3839,12 @@ spec:
                 - storage
                 - version
                 type: object
+              nodeImageTime:
+                description: When the oldest baked image that a machine runs was made.
+                format: date-time
+                maxLength: 32768
+                nullable: true
+                type: string
               nodeImages:
                 description: The node images that the operator has baked and keeps for this guest, one for each version.
                 items:
@@ -4154,6 +4277,11 @@ spec:
                             maxLength: 32768
                             nullable: true
                             type: string
+                          instance:
+                            description: UID of its latest VMI, once it has restarted.
+                            maxLength: 32768
+                            nullable: true
+                            type: string
                           leaving:
                             description: "Why the machine is being removed: `Lost`, `Unhealthy`, `Outdated`, `Displaced` or `Surplus`."
                             maxLength: 32768
@@ -4167,6 +4295,9 @@ spec:
                             description: "Lifecycle phase: `Wanted` (name reserved), `Creating`, `Booting`, `Joined`, `Ready`,\n`Unhealthy`, `Stopped`, `Failed` or `Leaving`."
                             maxLength: 32768
                             type: string
+                          replacementRequested:
+                            description: A user has asked for its replacement. If that is cancelled, this stays until the new machine is gone.
+                            type: boolean
                           unhealthySince:
                             description: When the machine became unhealthy.
                             format: date-time

@@ -392,6 +392,85 @@ groups:
             Certificates are renewed only while a guest runs. Before the time in status.resumeBy, set
             spec.hibernated of guest {{ $labels.namespace }}/{{ $labels.name }} to false and wait for the UpToDate condition.
 
+  # A guest that waits for its maintenance window has neither rollout_progress nor RenewalDue.
+  - name: guestcluster-upkeep
+    rules:
+      - alert: GuestRolloutStuck
+        expr: |
+          max by (namespace, name) (guestcluster_operator_rollout_progress)
+            unless
+          max by (namespace, name) (changes(guestcluster_operator_rollout_progress[10m])) > 0
+        for: 2h
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The rollout of guest {{ $labels.namespace }}/{{ $labels.name }} makes no progress.'
+          description: No machine has joined or left for two hours. See the UpToDate condition for the cause.
+      - alert: GuestDrainStuck
+        expr: max by (namespace, cluster, machine) (guestcluster_operator_machine_draining)
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The removal or eviction of machine {{ $labels.namespace }}/{{ $labels.machine }} has taken an hour.'
+          description: See the Reconciling and Stalled conditions of its guest for what blocks it.
+      - alert: GuestFleetRolloutHalted
+        expr: max by (name) (guestcluster_operator_fleet_rollout_info{phase="Halted"})
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'GuestClusterRollout {{ $labels.name }} has halted.'
+          description: No further guest is updated. Its Ready condition names the unhealthy guest.
+      - alert: GuestFleetRolloutWaiting
+        expr: max by (name, phase) (guestcluster_operator_fleet_rollout_info{phase=~"Blocked|Paused|WaitingForClass|WaitingForInfrastructure"})
+        for: 1d
+        labels:
+          severity: warning
+        annotations:
+          summary: 'GuestClusterRollout {{ $labels.name }} has been in phase {{ $labels.phase }} for a day.'
+          description: See its Ready condition for the next step.
+      - alert: GuestAddonsNotReady
+        expr: max by (namespace, name) (guestcluster_operator_cluster_concern{concern="AddonsNotReady"})
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: 'An add-on of guest {{ $labels.namespace }}/{{ $labels.name }} has failed or is unavailable.'
+          description: See status.addons for the add-on and its error.
+      - alert: GuestPausedTooLong
+        expr: max by (namespace, name) (guestcluster_operator_cluster_concern{concern="Paused"})
+        for: 1d
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Guest {{ $labels.namespace }}/{{ $labels.name }} has been paused for a day.'
+          description: Its machines are not repaired and its certificates are not renewed. Set spec.paused to false.
+      - alert: GuestRenewalOverdue
+        expr: max by (namespace, name) (guestcluster_operator_cluster_concern{concern="RenewalDue"})
+        for: 6h
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The certificate renewal of guest {{ $labels.namespace }}/{{ $labels.name }} is overdue.'
+          description: Less than a third of their lifetime remains. See the UpToDate and Paused conditions.
+      - alert: GuestNodeImageOld
+        expr: max by (namespace, name) (guestcluster_operator_cluster_concern{concern="ImageOld"})
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Guest {{ $labels.namespace }}/{{ $labels.name }} runs an old node image.'
+          description: It may lack OS fixes. Check the imageRefresh and the rollout of its class, or set spec.rolloutAfter.
+      - alert: GuestVersionUnsupported
+        expr: max by (namespace, name) (guestcluster_operator_cluster_concern{concern="VersionUnsupported"})
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Guest {{ $labels.namespace }}/{{ $labels.name }} runs a Kubernetes version past its end of support.'
+          description: See endOfSupport in its class. Raise spec.version, or roll out a revision with a later default.
+
   - name: guestcluster-backups
     rules:
       - alert: GuestBackupUnhealthy

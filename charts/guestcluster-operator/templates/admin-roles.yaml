@@ -23,7 +23,7 @@ rules:
     resources: [persistentvolumes]
     verbs: [get]
 ---
-# Console, VNC, snapshots and exports of guest VMs. Bind it in one guest namespace at a time.
+# Console, VNC, SSH, snapshots and exports of guest VMs. Bind it in one guest namespace at a time.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -36,6 +36,9 @@ rules:
     verbs: [get, list, watch]
   - apiGroups: [subresources.kubevirt.io]
     resources: [virtualmachineinstances/console, virtualmachineinstances/vnc, virtualmachineinstances/vnc/screenshot]
+    verbs: [get]
+  - apiGroups: [subresources.kubevirt.io]
+    resources: [virtualmachines/portforward, virtualmachineinstances/portforward]
     verbs: [get]
   - apiGroups: [snapshot.kubevirt.io]
     resources: [virtualmachinesnapshots]

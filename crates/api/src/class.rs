@@ -8,6 +8,7 @@
 mod applied;
 mod fields;
 mod schema;
+mod upkeep;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -22,6 +23,7 @@ pub use applied::{AppliedClass, BeforeRestore, MAX_RECORD_BYTES, Rejection};
 use fields::FIELD_PATH;
 pub use fields::{ClassRef, Quota, UNMERGED_FIELDS};
 pub use schema::spec_schema;
+pub use upkeep::{EndOfSupport, ImageRefresh};
 
 pub(crate) const REVISION: &str = "^[A-Za-z0-9][-A-Za-z0-9_.]*$";
 
@@ -66,11 +68,12 @@ pub(crate) const REVISION: &str = "^[A-Za-z0-9][-A-Za-z0-9_.]*$";
         && self.versions == oldSelf.versions && self.template == oldSelf.template \
         && self.workerTemplate == oldSelf.workerTemplate && self.sizes == oldSelf.sizes \
         && self.addonNamespace == oldSelf.addonNamespace && self.allowedOverrides == oldSelf.allowedOverrides)")
-    .message("only quotas can change within a revision: give spec.revision a new value"))]
+    .message("only quotas, imageRefresh and endOfSupport can change within a revision: give spec.revision a new value"))]
 #[serde(rename_all = "camelCase")]
 pub struct GuestClusterClassSpec {
-    /// Name of this revision, such as `"2"`. It must change with every edit except of quotas. New
-    /// guests get the current revision, and existing ones keep theirs until a rollout moves them.
+    /// Name of this revision, such as `"2"`. It must change with every edit except of quotas,
+    /// `imageRefresh` and `endOfSupport`. New guests get the current revision, and existing ones keep
+    /// theirs until a rollout moves them.
     #[schemars(length(max = 63), pattern(REVISION))]
     pub revision: String,
     /// The Kubernetes versions on offer.
@@ -110,14 +113,24 @@ pub struct GuestClusterClassSpec {
     #[schemars(length(max = 1000))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["tenant".to_string()]))]
     pub tenant_quotas: Vec<TenantQuota>,
+    /// When a GuestClusterRollout of this revision moves the guests to freshly baked node images.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image_refresh: Option<ImageRefresh>,
+    /// When Kubernetes versions stop being supported. A guest that still runs one raises an alert.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["version".to_string()]))]
+    pub end_of_support: Vec<EndOfSupport>,
 }
 
 impl GuestClusterClassSpec {
-    /// Returns the revision as a guest records it: JSON without the quotas.
+    /// Returns the revision as a guest records it: JSON without the fields that can change within it.
     pub fn definition(&self) -> String {
         serde_json::json!(Self {
             quota: None,
             tenant_quotas: Vec::new(),
+            image_refresh: None,
+            end_of_support: Vec::new(),
             ..self.clone()
         })
         .to_string()

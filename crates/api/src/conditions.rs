@@ -97,6 +97,9 @@ documented! {
     /// Every pool has a node image that a new machine can clone. Does not affect Ready.
     /// With `spec.image`, absent until a running guest lacks one.
     NodeImageAvailable,
+    /// No Node is short of disk, memory or PIDs, and no kubelet is denied its certificate. Does not
+    /// affect Ready. Absent until that first happens.
+    NodesHealthy,
 }
 
 documented! {
@@ -321,7 +324,7 @@ documented! {
     ResumeBlocked,
     /// Not hibernated.
     NotHibernated,
-    /// Revoked kubeconfigs may still work. The message says what the revocation waits for.
+    /// A revoked kubeconfig, or a removed group or provider, may still work. The message says why.
     Revoking,
     /// A step of a rotation is in progress. The message says what it waits for.
     Rotating,
@@ -349,4 +352,16 @@ documented! {
     EnforcementDisabled,
     /// Warning: a Node's filesystem is much smaller than `rootDisk.size`. Reconciliation continues.
     RootDiskNotExpanded,
+    /// The guest uses fields that this operator does not know, or that an older CRD has pruned.
+    SettingsMissing,
+    /// A Node has DiskPressure, MemoryPressure or PIDPressure, and evicts Pods.
+    NodePressure,
+    /// A kubelet's latest request for a serving certificate was denied, or could not be signed.
+    CertificateDenied,
+    /// A guest cannot be taken back, because an annotation of its Secrets is unreadable.
+    RecordDamaged,
+    /// Outdated machines wait for the maintenance window, or for the end of a freeze.
+    AwaitingWindow,
+    /// A machine is being restarted on request.
+    Restarting,
 }

@@ -40,6 +40,10 @@ pub const UNMANAGED: &str = "guestcluster.dev/unmanaged";
 pub const DELETE_MACHINE: &str = "cluster.x-k8s.io/delete-machine";
 /// GuestCluster annotation: while `true`, drift that predates an operator upgrade is repaired too.
 pub const REPAIR_DRIFT: &str = "guestcluster.dev/repair-drift";
+/// GuestCluster annotation: the guest goes on without its missing settings. `Accepted` gives the value.
+pub const DROP_SETTINGS: &str = "guestcluster.dev/drop-settings";
+/// GuestCluster annotation: until this time (RFC 3339), its maintenance window and freeze do not apply.
+pub const OPEN_UNTIL: &str = "guestcluster.dev/open-until";
 /// Marks the objects of an adoption from Cluster API:
 /// - VM, VMI, launcher Pod, user-data Secret: the machine was adopted while running.
 /// - GuestCluster: it is paused for an adoption or its undo.
@@ -74,6 +78,8 @@ pub const MIGRATION_RULED_OUT: &str = "guestcluster.dev/migration-ruled-out";
 pub const KEEPS_ADDRESS: &str = "guestcluster.dev/keeps-address";
 /// User-data Secret annotation: the address that such a VMI booted with, as `VMI_UID=IP`.
 pub const BOOT_ADDRESS: &str = "guestcluster.dev/boot-address";
+/// User-data Secret annotation: the digest of the machine's files from Secrets and ConfigMaps.
+pub const FILES_DIGEST: &str = "guestcluster.dev/files-digest";
 /// On a namespace: `true` reserves it for guest clusters.
 pub const GUESTS_NAMESPACE: &str = "guestcluster.dev/guests";
 /// Namespace annotation: the classes that its guests must choose from, comma-separated.
@@ -200,8 +206,12 @@ pub const SERVER: &str = "guestcluster.dev/server";
 pub const IMMUTABLE_SPEC: &str = "guestcluster.dev/immutable-spec";
 /// Annotation on a VM that a hibernation has stopped: when that happened (RFC 3339).
 pub const HIBERNATED_AT: &str = "guestcluster.dev/hibernated-at";
+/// Label on a VM that a restore has halted. An admission policy refuses to start it.
+pub const HALTED_BY_RESTORE: &str = "guestcluster.dev/halted-by-restore";
 /// Annotation on a user-data Secret and its VM: the host label, as `key=value`, that the machine needs.
 pub const FAILURE_DOMAIN: &str = "guestcluster.dev/failure-domain";
+/// Annotation on a user-data Secret: `true` if the kubelet requests its serving certificate.
+pub const SIGNED_KUBELET: &str = "guestcluster.dev/signed-kubelet";
 /// Annotation on a kubeconfig Secret: the group in its certificate.
 pub const ADMIN_GROUP: &str = "guestcluster.dev/admin-group";
 /// Annotation on the CA Secret: the last `kubeconfigGeneration`, and how often it has changed.

@@ -12,8 +12,11 @@ pub mod names;
 pub mod operations;
 pub mod permissions;
 mod pod_failure;
+pub mod requests;
 pub mod reserved_args;
 pub mod restore;
+#[doc(hidden)]
+pub mod risky_args;
 pub mod rollout;
 mod rules;
 pub mod spec;

@@ -16,7 +16,7 @@ documented! {
     ForcedDrain,
     /// Taking a guest back, and owning its objects.
     Ownership,
-    /// Revoking and renewing kubeconfigs. A revocation completes once the API responds.
+    /// Revoking and renewing kubeconfigs, and unbinding groups. It completes once the API responds.
     Revocation,
     /// A restore.
     Restore,
@@ -64,6 +64,10 @@ documented! {
     Baking,
     /// Approving and denying the certificate requests of kubelets.
     Approval,
+    /// Replacing one machine on request.
+    Replacement,
+    /// Restarting one machine on request.
+    Restart,
 }
 
 /// What becomes of an activity in a mode.
@@ -99,33 +103,36 @@ impl Mode {
             //                            |  |  |  |  |  |  |  |  |  |  |  Protected
             //                            |  |  |  |  |  |  |  |  |  |  |  |  Orphaning
             //                            |  |  |  |  |  |  |  |  |  |  |  |  |  Deleting
-            Activity::Routing         => [R, R, R, W, R, R, R, R, R, R, R, R, X, X],
-            Activity::ForcedDrain     => [R, R, R, R, R, R, R, R, R, R, R, R, X, X],
-            Activity::Ownership       => [R, R, W, W, R, R, R, R, R, R, R, W, X, X],
-            Activity::Revocation      => [R, R, R, W, R, R, R, R, R, R, R, W, X, X],
-            Activity::Restore         => [R, R, W, W, R, R, R, R, R, X, R, W, X, X],
-            Activity::Hibernation     => [R, R, W, W, W, W, W, W, R, R, R, W, X, X],
-            Activity::Resume          => [R, R, W, W, W, R, W, R, R, W, R, W, X, X],
-            Activity::Provisioning    => [R, R, W, W, W, R, W, R, R, W, R, W, X, X],
-            Activity::Retry           => [R, R, W, W, W, R, W, R, W, W, R, W, X, X],
-            Activity::ScaleDown       => [R, R, W, W, W, R, W, W, R, W, W, W, X, X],
-            Activity::Rollout         => [R, R, W, W, W, R, W, W, R, W, W, W, X, X],
-            Activity::Remediation     => [R, R, W, W, W, R, W, R, R, W, W, W, X, X],
-            Activity::HostDrain       => [R, R, W, W, W, R, W, R, R, W, R, W, X, X],
-            Activity::Autoscaling     => [R, R, W, W, W, W, W, W, R, W, W, W, X, X],
-            Activity::Autoscaler      => [R, R, W, W, W, R, R, R, R, R, R, W, X, X],
-            Activity::Rotation        => [R, R, W, W, W, W, W, W, R, W, W, W, X, X],
-            Activity::Isolation       => [R, R, W, W, W, R, R, R, R, W, R, W, X, X],
-            Activity::AddonSync       => [R, R, W, W, W, R, W, R, R, W, R, W, X, X],
-            Activity::DriftRepair     => [R, R, W, W, W, R, W, R, R, W, R, W, X, X],
-            Activity::Defragmentation => [R, R, W, W, W, R, W, R, R, W, R, W, X, X],
-            Activity::LoadBalancers   => [R, R, R, W, W, R, W, R, R, W, R, W, X, X],
-            Activity::Pruning         => [R, R, R, W, W, W, W, W, R, W, R, W, X, X],
-            Activity::Backup          => [W, R, R, W, R, R, W, R, R, W, R, R, X, X],
-            Activity::Retention       => [W, R, R, W, W, W, W, W, R, W, R, R, X, X],
-            Activity::FleetRollout    => [R, R, R, W, W, W, W, W, W, W, W, X, X, X],
-            Activity::Baking          => [R, R, W, W, R, R, R, R, R, W, R, W, X, X],
-            Activity::Approval        => [R, R, R, W, W, R, W, R, R, W, R, R, X, X],
+            //                            |  |  |  |  |  |  |  |  |  |  |  |  |  |  SettingsMissing
+            Activity::Routing         => [R, R, R, W, R, R, R, R, R, R, R, R, X, X, R],
+            Activity::ForcedDrain     => [R, R, R, R, R, R, R, R, R, R, R, R, X, X, R],
+            Activity::Ownership       => [R, R, W, W, R, R, R, R, R, R, R, W, X, X, R],
+            Activity::Revocation      => [R, R, R, W, R, R, R, R, R, R, R, W, X, X, R],
+            Activity::Restore         => [R, R, W, W, R, R, R, R, R, X, R, W, X, X, W],
+            Activity::Hibernation     => [R, R, W, W, W, W, W, W, R, R, R, W, X, X, W],
+            Activity::Resume          => [R, R, W, W, W, R, W, R, R, W, R, W, X, X, W],
+            Activity::Provisioning    => [R, R, W, W, W, R, W, R, R, W, R, W, X, X, W],
+            Activity::Retry           => [R, R, W, W, W, R, W, R, W, W, R, W, X, X, W],
+            Activity::ScaleDown       => [R, R, W, W, W, R, W, W, R, W, W, W, X, X, W],
+            Activity::Rollout         => [R, R, W, W, W, R, W, W, R, W, W, W, X, X, W],
+            Activity::Remediation     => [R, R, W, W, W, R, W, R, R, W, W, W, X, X, W],
+            Activity::HostDrain       => [R, R, W, W, W, R, W, R, R, W, R, W, X, X, W],
+            Activity::Autoscaling     => [R, R, W, W, W, W, W, W, R, W, W, W, X, X, W],
+            Activity::Autoscaler      => [R, R, W, W, W, R, R, R, R, R, R, W, X, X, W],
+            Activity::Rotation        => [R, R, W, W, W, W, W, W, R, W, W, W, X, X, W],
+            Activity::Isolation       => [R, R, W, W, W, R, R, R, R, W, R, W, X, X, W],
+            Activity::AddonSync       => [R, R, W, W, W, R, W, R, R, W, R, W, X, X, W],
+            Activity::DriftRepair     => [R, R, W, W, W, R, W, R, R, W, R, W, X, X, W],
+            Activity::Defragmentation => [R, R, W, W, W, R, W, R, R, W, R, W, X, X, W],
+            Activity::LoadBalancers   => [R, R, R, W, W, R, W, R, R, W, R, W, X, X, W],
+            Activity::Pruning         => [R, R, R, W, W, W, W, W, R, W, R, W, X, X, W],
+            Activity::Backup          => [W, R, R, W, R, R, W, R, R, W, R, R, X, X, R],
+            Activity::Retention       => [W, R, R, W, W, W, W, W, R, W, R, R, X, X, W],
+            Activity::FleetRollout    => [R, R, R, W, W, W, W, W, W, W, W, X, X, X, R],
+            Activity::Baking          => [R, R, W, W, R, R, R, R, R, W, R, W, X, X, W],
+            Activity::Approval        => [R, R, R, W, W, R, W, R, R, W, R, R, X, X, R],
+            Activity::Replacement     => [R, R, W, W, W, R, W, W, R, W, W, W, X, X, W],
+            Activity::Restart         => [R, R, W, W, W, R, W, W, R, W, W, W, X, X, W],
         };
         row[self as usize]
     }
@@ -147,8 +154,8 @@ impl Mode {
     /// Returns the activities that must end before this mode begins.
     pub const fn awaits(self) -> &'static [Activity] {
         use Activity::{
-            Backup, Defragmentation, HostDrain, Provisioning, Remediation, Restore, Rollout,
-            ScaleDown,
+            Backup, Defragmentation, HostDrain, Provisioning, Remediation, Replacement, Restart,
+            Restore, Rollout, ScaleDown,
         };
         match self {
             Self::Hibernated => &[
@@ -160,11 +167,14 @@ impl Mode {
                 HostDrain,
                 Backup,
                 Defragmentation,
+                Replacement,
+                Restart,
             ],
             // These are how a user gets out of an activity that is stuck.
             Self::Creating
             | Self::Running
             | Self::InvalidSpec
+            | Self::SettingsMissing
             | Self::Paused
             | Self::AwaitingRestore
             | Self::Verifying

@@ -154,7 +154,7 @@ impl Default for Stage {
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Window {
-    /// When the window opens, in CronJob syntax and UTC.
+    /// When the window opens, in CronJob syntax. The time is UTC, or a guest's `timeZone`.
     #[schemars(length(max = 100))]
     #[x_kube(validation = Rule::new(CRON_RULE).message(CRON_MESSAGE))]
     pub schedule: String,
@@ -178,6 +178,9 @@ pub struct GuestClusterRolloutStatus {
     /// The revision that `guests` refers to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<String>,
+    /// With `imageRefresh` in the class: node images that were baked before this time are replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub images_after: Option<Time>,
     /// What the rollout is doing or waiting for.
     #[serde(default)]
     pub phase: RolloutPhase,
@@ -199,7 +202,7 @@ pub enum RolloutPhase {
     /// The class is missing or has another revision.
     #[default]
     WaitingForClass,
-    /// No maintenance window is open.
+    /// The rollout's maintenance windows are closed, or those of the next guests.
     WaitingForWindow,
     /// The infrastructure's Kubernetes or KubeVirt is being upgraded.
     WaitingForInfrastructure,
@@ -242,7 +245,7 @@ pub struct GuestProgress {
     /// The stage that moved the guest; 0 for a canary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wave: Option<u32>,
-    /// When the guest entered its state.
+    /// When the guest entered its state. Absent while its update waits for its own window.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Time>,
     /// Why the guest is unhealthy or cannot be updated.
@@ -253,7 +256,7 @@ pub struct GuestProgress {
 /// State of a guest in a rollout.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum GuestState {
-    /// It has another revision.
+    /// It has another revision, or an old node image.
     #[default]
     Pending,
     /// Like `Pending`, after an unfinished update.

@@ -239,7 +239,7 @@ pub struct GuestClusterSpec {
     #[serde(default)]
     pub repair: Repair,
 
-    /// Settings for host drains.
+    /// Maintenance windows, and settings for host drains.
     #[serde(default)]
     pub maintenance: Maintenance,
 

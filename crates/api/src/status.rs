@@ -5,12 +5,16 @@
     reason = "KubeSchema copies the struct, and reads no skipped field"
 )]
 
+mod newer_settings;
+
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+pub use newer_settings::NewerSettings;
 
 /// Observed state of the GuestCluster.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -71,6 +75,9 @@ pub struct GuestClusterStatus {
     /// The credentials in use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials: Option<CredentialsStatus>,
+    /// Whom the guest may accept. Present once it has had an identity provider or group bindings.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<AccessStatus>,
     /// Status of the control plane.
     #[serde(default)]
     pub control_plane: ControlPlaneStatus,
@@ -91,6 +98,13 @@ pub struct GuestClusterStatus {
     /// `4096Mi` to `4Gi` replaces no machine.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub template_aliases: BTreeMap<String, String>,
+    /// The default images of flannel, the policy engine and the CSI driver as of the guest's last
+    /// rollout. A component that is not listed has its first default.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub default_images: BTreeMap<String, String>,
+    /// The fields in use that an older operator may not know.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub newer_settings: Option<Box<NewerSettings>>,
     /// Managed objects that have matched the spec, and are therefore repaired when they drift.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub enforced: Vec<String>,
@@ -103,6 +117,9 @@ pub struct GuestClusterStatus {
     /// The baked image that the guest moves to, once every pool can clone it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_node_image: Option<Box<NodeImageStatus>>,
+    /// When the oldest baked image that a machine runs was made.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node_image_time: Option<Time>,
     /// Why bridged machines no longer live-migrate. A later `spec.rolloutAfter` clears it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address_change: Option<AddressChange>,
@@ -162,6 +179,18 @@ pub struct CredentialsStatus {
     /// With `controlPlane.oidc`: the PEM certificates of the trusted CAs, for users' kubeconfigs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_authority: Option<String>,
+}
+
+/// Whom a guest may accept, including those whose access is being withdrawn.
+#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AccessStatus {
+    /// The groups that may be bound, as `ROLE/GROUP`. Absent until the guest has responded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bindings: Option<Vec<String>>,
+    /// An API server may accept the tokens of an identity provider.
+    #[serde(default)]
+    pub provider: bool,
 }
 
 /// The measured MTUs.
@@ -330,6 +359,12 @@ pub struct MachineStatus {
     /// UID of the machine's first VMI. Used to detect a restart during bootstrap.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub boot_instance: Option<String>,
+    /// UID of its latest VMI, once it has restarted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub instance: Option<String>,
+    /// A user has asked for its replacement. If that is cancelled, this stays until the new machine is gone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replacement_requested: bool,
     /// Lifecycle phase: `Wanted` (name reserved), `Creating`, `Booting`, `Joined`, `Ready`,
     /// `Unhealthy`, `Stopped`, `Failed` or `Leaving`.
     pub phase: String,

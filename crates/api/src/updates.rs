@@ -1,6 +1,6 @@
 //! What setting, changing or removing each spec field does to a running guest.
 //!
-//! The reference page is generated from these lists. `crates/operator/tests/spec_updates` checks
+//! The reference page is generated from these lists. `crates/operator/tests/spec_updates.rs` checks
 //! them against every field of the CRD.
 
 use std::collections::BTreeMap;
@@ -150,7 +150,10 @@ const POLICY: &[&str] = &[
     "kubeadmTimeoutSeconds",
     "network.mtu.verify",
     "loadBalancers",
+    "maintenance.frozenUntil",
     "maintenance.latencyTimeoutSeconds",
+    "maintenance.timeZone",
+    "maintenance.windows",
     "paused",
     "repair",
     "volumes.snapshots",

@@ -120,8 +120,14 @@ fn commit(snapshot: &File, revision: i64, dir: &Path) -> io::Result<()> {
 
 /// Checks that the backup belongs to the guest and fits its spec.
 fn check(header: &Header, task: &SnapshotTask, digests: &KeyDigests) -> Result<(), String> {
+    let encryption = names::secrets::encryption(&header.manifest.cluster);
+    let is_unencrypted = saved_cluster(header).is_ok_and(|saved| !saved.spec.encrypts_at_rest());
     // First, so that no message describes another guest.
     for (secret, keys) in digests {
+        // The guest got this key when it was recreated, and still reads unencrypted data.
+        if is_unencrypted && *secret == encryption {
+            continue;
+        }
         let saved = |key: &str| {
             let value = header.object("Secret", secret)?["data"][key].as_str()?;
             Some(key_digest(&STANDARD.decode(value).ok()?))
@@ -149,7 +155,6 @@ fn check(header: &Header, task: &SnapshotTask, digests: &KeyDigests) -> Result<(
         ));
     }
     let saved = saved_cluster(header).map_err(|error| error.to_string())?;
-    let encryption = names::secrets::encryption(&header.manifest.cluster);
     if saved.spec.encrypts_at_rest() && !digests.contains_key(&encryption) {
         let field = if saved.spec.security.hardened {
             "security.hardened"

@@ -116,12 +116,18 @@ fn every_field_is_exported_or_listed() {
 }
 
 /// Settings that the other specs of these tests lack.
-fn day_two() -> [(&'static str, Value); 9] {
+fn day_two() -> [(&'static str, Value); 12] {
     let spread = json!({ "topologyKey": "example.com/rack" });
     [
         ("/hibernated", json!(true)),
         ("/credentials", json!({ "kubeconfigGeneration": 1 })),
         ("/maxPerHostPolicy", json!("Enforce")),
+        (
+            "/maintenance/windows",
+            json!([{ "schedule": "@daily", "durationMinutes": 60 }]),
+        ),
+        ("/maintenance/timeZone", json!("Asia/Tokyo")),
+        ("/maintenance/frozenUntil", json!("2030-01-01T00:00:00Z")),
         ("/maintenance/latencyTimeoutSeconds", json!(1)),
         ("/controlPlane/endpoint/gateway", json!("shared")),
         ("/controlPlane/placement/spread", spread.clone()),

@@ -64,8 +64,17 @@ pub fn condition(cluster: &GuestCluster, type_: ConditionType) -> Option<&Condit
 impl Guest {
     /// Merges `spec` into the GuestCluster's.
     pub async fn edit(&self, spec: Value) -> Result<()> {
-        let patch =
-            Patch::Merge(json!({ "metadata": { "uid": self.cluster.uid() }, "spec": spec }));
+        self.patch(json!({ "spec": spec })).await
+    }
+
+    pub async fn annotate(&self, annotations: Value) -> Result<()> {
+        self.patch(json!({ "metadata": { "annotations": annotations } }))
+            .await
+    }
+
+    async fn patch(&self, mut patch: Value) -> Result<()> {
+        patch["metadata"]["uid"] = json!(self.cluster.uid());
+        let patch = Patch::Merge(patch);
         let params = PatchParams::default().validation_strict();
         let edited = self
             .api
@@ -80,6 +89,15 @@ impl Guest {
         type_: ConditionType,
         is_done: impl Fn(&Condition) -> bool,
     ) -> Result<()> {
+        self.poll(|cluster| progress(cluster, type_, &is_done))
+            .await
+    }
+
+    /// Prints each new line of `progress` until it reports the end.
+    pub async fn poll(
+        &self,
+        progress: impl Fn(&GuestCluster) -> Result<(String, bool)>,
+    ) -> Result<()> {
         let (mut shown, mut failures) = (String::new(), 0);
         if self.no_wait {
             return Ok(());
@@ -87,7 +105,7 @@ impl Guest {
         loop {
             match self.api.get(&self.cluster.name_any()).await {
                 Ok(cluster) => {
-                    let (line, is_done) = progress(&cluster, type_, &is_done)?;
+                    let (line, is_done) = progress(&cluster)?;
                     if line != shown {
                         println!("{line}");
                     }

@@ -17,6 +17,7 @@ mod gameday;
 mod guests;
 mod hibernate;
 mod kubeconfig;
+mod machine;
 mod manifests;
 mod map;
 mod output;
@@ -31,6 +32,7 @@ mod undrain;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
+use guestcluster_api::requests::Request;
 
 use connection::Connection;
 
@@ -64,6 +66,16 @@ enum Command {
     Kubeconfig(kubeconfig::Options),
     Map(map::Options),
     Plan(plan::Options),
+    /// Replace one machine with a new one, and delete its disks.
+    ///
+    /// Its Node is drained, within quorum and the pool's rollout limits. Interrupting the command does
+    /// not stop it.
+    Replace(machine::Options),
+    /// Restart one machine, and keep its disks.
+    ///
+    /// Its Node is drained, within quorum and the workers' budget. Interrupting the command does not
+    /// stop it.
+    Restart(machine::Options),
     Restore(Box<restore::Options>),
     Resume(hibernate::Resume),
     Rotate(rotate::Options),
@@ -133,6 +145,12 @@ fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
             }
             Command::Kubeconfig(options) => kubeconfig::run(&arguments.connection, options).await,
             Command::Hibernate(options) => options.run(&arguments.connection).await,
+            Command::Replace(options) => {
+                machine::run(&arguments.connection, options, Request::Replace).await
+            }
+            Command::Restart(options) => {
+                machine::run(&arguments.connection, options, Request::Restart).await
+            }
             Command::Resume(options) => options.run(&arguments.connection).await,
             Command::Rotate(options) => rotate::run(&arguments.connection, options).await,
             Command::Contract(options) => contract::run(&arguments.connection, options).await,

@@ -1,5 +1,6 @@
 //! `kubectl guestcluster restore`: requests a restore and follows its progress.
 
+mod access;
 mod recreate;
 mod revert;
 mod source;
@@ -170,7 +171,8 @@ impl Command<'_> {
     async fn cancel(&self, cluster: &GuestCluster) -> anyhow::Result<u32> {
         let revert = revert::stored(cluster);
         let notice = revert.as_ref().map_or_else(String::new, |patch| {
-            format!("\nThe GuestCluster is then patched with its spec.restore.revertPatch: {patch}")
+            let access = access::of_revert(cluster, patch);
+            format!("\nThe GuestCluster is then patched with its spec.restore.revertPatch: {patch}{access}")
         });
         if let (Some(id), Some(patch), true) = (last_id(cluster), &revert, revert::is_due(cluster))
         {

@@ -165,6 +165,7 @@ fn settings(args: &Args) -> Settings {
         image: args.image.clone(),
         etcd_repository: args.etcd_repository.clone(),
         csi: args.csi.clone().into(),
+        default_images: guestcluster_planner::desired::DefaultImages::default(),
         load_balancers: guestcluster_planner::load_balancers::Limits {
             max_per_guest: args.max_load_balancers,
             max_ports_per_guest: args.max_load_balancer_ports,

@@ -261,3 +261,38 @@ async fn a_control_plane_stored_below_the_minimum_size_stays_editable() {
         apply(&api, "stored", edited).await.unwrap();
     }
 }
+
+/// The planner tells a rollback from an edit by this.
+#[tokio::test]
+#[ignore = "needs tools"]
+async fn an_older_crd_prunes_a_field_and_keeps_the_generation() {
+    let server = Server::start(&tools(), Path::new(env!("CARGO_TARGET_TMPDIR"))).await;
+    let api = install(&server).await;
+    let before = apply(&api, "g", json!({ "kubeadmTimeoutSeconds": 90 }))
+        .await
+        .unwrap();
+    let mut older = json!(GuestCluster::crd());
+    let spec = &mut older["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
+    spec["properties"]
+        .as_object_mut()
+        .unwrap()
+        .remove("kubeadmTimeoutSeconds");
+    let (crds, params) = (
+        Api::<CustomResourceDefinition>::all(server.admin()),
+        PatchParams::default(),
+    );
+    crds.patch(GuestCluster::crd_name(), &params, &Patch::Merge(older))
+        .await
+        .unwrap();
+    for attempt in 0..600 {
+        let patch =
+            Patch::Merge(json!({ "metadata": { "annotations": { "a": attempt.to_string() } } }));
+        let after = api.patch("g", &params, &patch).await.unwrap();
+        assert_eq!(after.metadata.generation, before.metadata.generation);
+        if after.spec.kubeadm_timeout_seconds.is_none() {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    panic!("the field was not pruned");
+}

@@ -4,8 +4,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod fields;
-
 use std::path::Path;
 use std::time::Duration;
 
@@ -15,25 +13,11 @@ use guestcluster_api::{GuestCluster, GuestClusterSpec, Reason};
 use guestcluster_envtest::{Server, tools};
 use guestcluster_planner::Desired;
 use guestcluster_planner::desired::Settings;
-use guestcluster_planner::observed::Quantity;
+use guestcluster_testkit::schema::{Field, Samples, offering_samples};
 use guestcluster_testkit::{World, cluster};
 use kube::api::{ApiResource, DynamicObject, ListParams, Patch, PatchParams, PostParams};
 use kube::{Api, CustomResourceExt, ResourceExt};
 use serde_json::{Value, json};
-
-use fields::{Field, Samples};
-
-fn spec_fields(samples: &Samples) -> Vec<Field> {
-    let crd = json!(GuestCluster::crd());
-    let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
-    let base = json!({
-        "version": "v1.36.3",
-        "image": { "registry": "example.com/node:1" },
-        "controlPlane": { "replicas": 1 },
-        "workers": [{ "name": "w", "replicas": 1 }],
-    });
-    samples.fields("spec", schema, &base)
-}
 
 #[tokio::test]
 #[ignore = "needs tools"]
@@ -58,15 +42,11 @@ async fn every_field_has_its_documented_effect() {
         .unwrap();
 
     let (samples, mut failures) = (Samples::load(), Vec::new());
-    let fields = spec_fields(&samples);
+    let fields = samples.spec_fields("minimal");
     // These only select values for the other fields. The planner never sees them.
     let selects = |path: &str| path.starts_with("spec.classRef") || path == "spec.workers[].size";
     for field in fields.iter().filter(|field| !selects(&field.path)) {
-        if samples
-            .forbidden
-            .iter()
-            .any(|path| field.path.contains(path))
-        {
+        if samples.is_forbidden(field) {
             assert!(
                 create(&api, &field.variants[1]).await.is_err(),
                 "{}",
@@ -178,28 +158,11 @@ fn simulate(before: GuestClusterSpec, after: GuestClusterSpec, expected: Effect)
     }
 }
 
-/// Runs a guest on an infrastructure that offers everything that the samples ask for.
 fn settled(mut cluster: GuestCluster) -> Result<World> {
     cluster.spec.paused = false;
     cluster.spec.restore = None;
     let sleeps = cluster.spec.hibernated;
-    let mut world = World::new(7, cluster);
-    for name in ["a", "b"] {
-        world.set_attachment(name, "192.0.2.10-192.0.2.99/24");
-    }
-    let infra = world.infra_mut();
-    infra.image_namespace_shared = true;
-    infra.storage_classes.extend(["a", "b"].map(str::to_owned));
-    for host in &mut infra.hosts {
-        let resources = [
-            "hugepages-2Mi",
-            "hugepages-1Gi",
-            "example.com/a",
-            "example.com/b",
-        ];
-        host.allocatable
-            .extend(resources.map(|name| (name.to_owned(), Quantity::units(64 << 30))));
-    }
+    let mut world = offering_samples(cluster);
     ensure!(
         world.run_until_settled(200) || (sleeps && world.running().is_empty()),
         "not settled: {:?}",

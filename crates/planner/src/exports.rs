@@ -37,10 +37,22 @@ pub mod baking {
     pub use crate::model::baking::{BakeSettings, NodeImage, NodeImages, baked_specs};
 }
 
+/// What keeps a guest from being current, for alerts.
+pub mod upkeep {
+    pub use crate::fleet::upkeep::{Concern, concerns, draining, rollout_progress};
+}
+
 /// Add-ons: manifests that are applied in a guest, kept in sync and pruned.
 pub mod addons {
     pub use crate::features::addons::{BuiltIn, MAX_REMOVED, built_in};
     pub use crate::model::addons::{Addon, Request, Source, Variables};
+
+    /// One sync of a guest's add-ons. Shared with the simulator, and not a stable API.
+    #[doc(hidden)]
+    pub mod sync {
+        pub use crate::features::addons::guest_objects::GuestObjects;
+        pub use crate::features::addons::sync::{Loaded, sync};
+    }
 
     /// The record of applied objects, which decides what is applied again and what is pruned.
     pub mod inventory {
@@ -105,6 +117,7 @@ pub mod class {
 
     /// Plans a GuestClusterRollout.
     pub mod rollout {
+        pub use crate::fleet::class::rollout::refresh::{is_refresh_due, with_refresh};
         pub use crate::fleet::class::rollout::{InfraVersions, Input, is_finished, plan, releases};
     }
 }
@@ -112,6 +125,9 @@ pub mod class {
 /// Revokes administrator kubeconfigs, and rotates the CAs and keys (ADR 8).
 pub mod credentials {
     pub use crate::features::credentials::ADMIN_BINDING;
+    pub use crate::model::access::{
+        Grants, grants_of, group_bindings, only_revokes, remaining_subjects,
+    };
     pub use crate::model::keys::Keys;
 }
 
@@ -140,6 +156,7 @@ pub mod decide {
 
 /// The desired state: a parsed and validated GuestCluster spec.
 pub mod desired {
+    pub use crate::model::default_images::DefaultImages;
     pub use crate::model::desired::{
         Desired, Identity, NodeSettings, Pool, Settings, SpecErrors, placement_requirements,
         put_in_force,
@@ -275,21 +292,27 @@ pub mod preview {
     pub use crate::fleet::preview::{Change, Operation, Preview, Step, UsableWorkers, preview};
 }
 
+/// Decides which optional lists are read from a guest. Shared with the simulator, and not a stable API.
+#[doc(hidden)]
+pub mod probes {
+    pub use crate::facts::probes::{needs_requests, needs_services};
+}
+
 /// The facts that cannot be observed again, and must outlast a GuestCluster's status (ADR 24).
 pub mod record {
-    pub use crate::lifecycle::record::{from_backup, holders, predecessor};
+    pub use crate::lifecycle::record::{for_recreation, from_backup, holders, predecessor};
 }
 
 /// Renders the managed objects as JSON.
 pub mod render {
     pub use crate::manifests::{
         address_service, address_slice, bootstrap_options, can_migrate, cluster_labels, cni_digest,
-        configuration_digest, endpoint_digest, endpoint_service, etcd_disk, firmware_uuid, flannel,
-        former_address_service, former_endpoint_service, golden, golden_for, golden_name,
-        golden_name_for, golden_names, machine_disks, machine_labels, metadata, migrates_within,
-        migration_name, migration_policy, migration_policy_digest, network_policy, node_file,
-        owner, retained_labels, root_disk, secret_metadata, template_hash, template_hashes,
-        user_data_metadata, virtual_machine, vmi_migration,
+        configuration_digest, endpoint_digest, endpoint_service, etcd_disk, files_digest,
+        firmware_uuid, flannel, former_address_service, former_endpoint_service, golden,
+        golden_for, golden_name, golden_name_for, golden_names, machine_disks, machine_labels,
+        metadata, migrates_within, migration_name, migration_policy, migration_policy_digest,
+        network_policy, node_file, owner, retained_labels, root_disk, secret_metadata,
+        template_hash, template_hashes, user_data_metadata, virtual_machine, vmi_migration,
     };
     pub use crate::model::digest::{RENDER, digest};
 

@@ -19,10 +19,12 @@ pub(crate) mod machines;
 pub(crate) mod mode;
 pub(crate) mod n_plus_one;
 pub(crate) mod networks;
+pub(crate) mod newer_settings;
 pub(crate) mod node_update;
 pub(crate) mod ordinals;
 pub(crate) mod preflight;
 pub(crate) mod priority;
+pub(crate) mod probes;
 pub(crate) mod quorum;
 pub(crate) mod quota;
 pub(crate) mod removal;
@@ -34,6 +36,7 @@ pub(crate) mod sidecar;
 pub(crate) mod spread;
 pub(crate) mod standby;
 pub(crate) mod verdict;
+pub(crate) mod window;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -75,6 +78,8 @@ pub(crate) struct Context<'a> {
     pub(crate) creation_blockers: BTreeMap<String, Blocker>,
     /// Why a machine must be replaced, by machine.
     pub(crate) outdated: BTreeMap<String, rollout::Cause>,
+    /// What waits for the maintenance window.
+    pub(crate) deferred: window::Deferred,
     /// Machines that wait for a place in a rollout, by name.
     pub(crate) standbys: BTreeMap<String, standby::Standby>,
     template_hashes: BTreeMap<String, BTreeSet<String>>,
@@ -108,6 +113,7 @@ impl<'a> Context<'a> {
             awaits_fresh_image: baking::awaits_fresh_image(desired, now),
             creation_blockers: BTreeMap::new(),
             outdated: BTreeMap::new(),
+            deferred: window::Deferred::default(),
             standbys: BTreeMap::new(),
             rollouts: BTreeMap::new(),
         };
@@ -115,6 +121,7 @@ impl<'a> Context<'a> {
         context.old_control_plane_version = rollout::old_control_plane_version(&context);
         context.creation_blockers = by_pool(desired, |pool| blockers::creation(&context, pool));
         context.outdated = rollout::outdated_machines(&context);
+        window::defer(&mut context);
         context.standbys = standby::machines(&context);
         context.rollouts = by_pool(desired, |pool| Some(rollout::target(&context, pool)));
         context
@@ -163,6 +170,10 @@ impl<'a> Context<'a> {
 
     pub(crate) fn is_outdated(&self, machine: &MachineView<'_>) -> bool {
         self.outdated.contains_key(&machine.name)
+    }
+
+    pub(crate) fn is_deferred(&self, machine: &MachineView<'_>) -> bool {
+        self.deferred.machines.contains_key(&machine.name)
     }
 
     /// Returns whether the machine's VM has the current template hash, if that is known.

@@ -6,3 +6,4 @@ pub(crate) mod drains;
 pub(crate) mod headroom;
 pub(crate) mod maintenance;
 pub(crate) mod preview;
+pub(crate) mod upkeep;

@@ -12,6 +12,7 @@ pub(crate) mod join;
 pub(crate) mod kubeadm;
 pub(crate) mod migration_policy;
 mod networks;
+pub(crate) mod operator_change;
 pub(crate) mod ownership;
 pub(crate) mod paused_vms;
 pub(crate) mod prerequisites;

@@ -14,6 +14,7 @@ mod image;
 mod machine;
 mod migration;
 pub(crate) mod mirrors;
+mod mounts;
 pub(crate) mod mtu;
 mod network_policy;
 pub(crate) mod nics;
@@ -47,7 +48,7 @@ pub use migration::{
     vmi_migration,
 };
 pub use network_policy::network_policy;
-pub use node::{bootstrap_options, node_file};
+pub use node::{bootstrap_options, files_digest, node_file};
 pub(crate) use service::with_ipv4;
 pub use service::{
     address_service, address_slice, endpoint_digest, endpoint_service, former_address_service,
@@ -131,6 +132,9 @@ pub fn user_data_metadata(desired: &Desired, pool: &Pool, machine: &str) -> Valu
     let mut metadata = metadata(desired, &names::user_data_secret(machine), &labels);
     if pool.role == Role::Worker {
         metadata["annotations"][labels::FROM_POOL] = json!(node_update::from_pool(pool));
+    }
+    if desired.security.effective_kubelet_certificates().is_some() {
+        metadata["annotations"][labels::SIGNED_KUBELET] = json!("true");
     }
     metadata
 }

@@ -1,5 +1,6 @@
 //! Plain data: the desired state, the observed state and actions, including those of features.
 
+pub(crate) mod access;
 pub(crate) mod action;
 pub(crate) mod addons;
 pub(crate) mod address;
@@ -8,6 +9,7 @@ pub(crate) mod backup;
 pub(crate) mod baking;
 pub(crate) mod cidr;
 pub(crate) mod condition;
+pub(crate) mod default_images;
 pub(crate) mod desired;
 pub(crate) mod digest;
 pub(crate) mod disruption;
@@ -19,12 +21,15 @@ pub(crate) mod load_balancers;
 pub(crate) mod mtu;
 pub(crate) mod n_plus_one;
 pub(crate) mod networks;
+pub(crate) mod newer_settings;
 pub(crate) mod node_update;
 pub(crate) mod observed;
 pub(crate) mod pod_ids;
 pub(crate) mod restore;
+pub(crate) mod schedule;
 pub(crate) mod security;
 pub(crate) mod time;
 pub(crate) mod turn;
 pub(crate) mod version;
 pub(crate) mod volumes;
+pub(crate) mod window;

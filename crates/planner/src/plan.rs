@@ -4,15 +4,17 @@ use guestcluster_api::operations::{Activity, Mode};
 use guestcluster_api::{GuestClusterStatus, Reason};
 use k8s_openapi::jiff::Timestamp;
 
-use crate::facts::Context;
+use crate::facts::{Context, window};
 use crate::features::{
     addons, autoscaling, backup, baking, credentials, drift, etcd, hibernation, isolation,
     load_balancers, restore, security, volumes,
 };
 use crate::lifecycle::{
     Flow, PlanBuilder, addresses, boot_record, cleanup, deletion, disruption, failover, join,
-    kubeadm, migration_policy, ownership, paused_vms, prerequisites, provision, record, storage,
+    kubeadm, migration_policy, operator_change, ownership, paused_vms, prerequisites, provision,
+    record, storage,
 };
+use crate::model::access::is_unaccepted;
 use crate::model::action::{Action, Plan};
 use crate::model::desired::Desired;
 use crate::model::observed::Observed;
@@ -43,6 +45,7 @@ const STEPS: &[(Option<Activity>, Step)] = &[
     ),
     (Some(Activity::ForcedDrain), disruption::forced::step),
     (None, pause),
+    (None, operator_change::report_missing_settings),
     (None, delete),
     (Some(Activity::Ownership), finalizer),
     (Some(Activity::Ownership), ownership::step),
@@ -67,6 +70,7 @@ const STEPS: &[(Option<Activity>, Step)] = &[
     (Some(Activity::Provisioning), preflight),
     (Some(Activity::Provisioning), backup::upgrade::step),
     (Some(Activity::Provisioning), report_held_upgrade),
+    (Some(Activity::Provisioning), report_closed_window),
     (
         Some(Activity::Rollout),
         baking::condition::report_failed_upgrade,
@@ -81,6 +85,10 @@ const STEPS: &[(Option<Activity>, Step)] = &[
     (Some(Activity::Provisioning), storage::images),
     (Some(Activity::Provisioning), migration_policy::step),
     (Some(Activity::Provisioning), prerequisites::endpoint),
+    (
+        Some(Activity::Rollout),
+        operator_change::update_default_images,
+    ),
     (Some(Activity::AddonSync), prerequisites::cni),
     (Some(Activity::Provisioning), kubeadm::move_endpoint),
     (Some(Activity::AddonSync), kubeadm::addons),
@@ -112,7 +120,23 @@ pub fn plan_for_invalid_spec(
 ) -> Plan {
     let mut context = Context::new(desired, observed, previous, now);
     context.signals.invalid = true;
+    if is_unaccepted(previous) {
+        return revoke_only(&context);
+    }
     run(&context)
+}
+
+/// Nothing else may follow a spec that its class has not accepted.
+fn revoke_only(context: &Context<'_>) -> Plan {
+    let mut plan = PlanBuilder::default();
+    for (activity, step) in STEPS {
+        let runs = *activity == Some(Activity::Revocation) && context.runs(Activity::Revocation);
+        if runs && step(context, &mut plan) == Flow::Stop {
+            break;
+        }
+    }
+    plan.requeue_at(context.in_seconds(10), "class admission");
+    plan.inner
 }
 
 fn run(context: &Context<'_>) -> Plan {
@@ -160,6 +184,16 @@ fn report_held_upgrade(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     let mut blockers = context.creation_blockers.values();
     if let Some(blocker) = blockers.find(|blocker| blocker.reason == Reason::VersionSkew) {
         plan.block_once(blocker.clone());
+    }
+    Flow::Next
+}
+
+fn report_closed_window(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    if let Some(message) = window::message(context)
+        && let Ok(opening) = context.desired.calendar().opening(context.now)
+    {
+        plan.block(Reason::AwaitingWindow, message);
+        plan.requeue_at(opening, "maintenance window");
     }
     Flow::Next
 }

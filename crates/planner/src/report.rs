@@ -17,11 +17,12 @@ use crate::facts::kept_address;
 use crate::facts::machines::{MachineView, Phase, machines};
 use crate::facts::ordinals::Ordinals;
 use crate::facts::verdict::Facts;
-use crate::facts::{drain_timeout, endpoint, initialised, mode};
+use crate::facts::{drain_timeout, endpoint, initialised, mode, newer_settings};
 use crate::features::{addons, autoscaling, baking, credentials, drift, hibernation, mtu, restore};
 use crate::lifecycle::disruption::{REMEDIATION_RESET_AFTER, remediations};
-use crate::lifecycle::record;
+use crate::lifecycle::{operator_change, record};
 use crate::manifests;
+use crate::model::access::only_revokes;
 use crate::model::action::{Action, Kind, Plan};
 use crate::model::desired::{Desired, SpecErrors};
 use crate::model::disruption::DisruptionReason;
@@ -40,6 +41,7 @@ pub fn status(
     previous: &GuestClusterStatus,
     now: Timestamp,
 ) -> GuestClusterStatus {
+    let access = credentials::groups::status(desired, observed, previous);
     let observed = &*restore::visible(desired, observed, previous);
     let machines = machines(desired, observed, previous, now);
     let facts = Pools {
@@ -65,8 +67,11 @@ pub fn status(
         addons: addons::statuses(desired, observed, previous),
         node_images,
         next_node_image,
+        node_image_time: baking::choice::oldest_in_use(observed).map(Time),
         enforced: drift::enforced(observed, previous),
         template_aliases: manifests::template_aliases(desired, observed),
+        default_images: operator_change::default_images(desired, plan, previous),
+        newer_settings: newer_settings::status(desired, observed, previous),
         restore: previous.restore.clone(),
         spec_digest: desired
             .source
@@ -76,6 +81,7 @@ pub fn status(
         class: previous.class.clone(),
         resume_by: hibernation::condition::resume_by(desired, &machines, &control_plane).map(Time),
         credentials: credentials::condition::status(desired, observed, previous),
+        access,
         mtu: mtu::status(desired, observed, previous),
         address_change: kept_address::status(desired, &machines, previous, now),
         original_uid: previous.original_uid.clone(),
@@ -124,6 +130,7 @@ pub fn add_revocation(
     previous: &GuestClusterStatus,
     now: Timestamp,
 ) {
+    status.access = credentials::groups::status(desired, observed, previous);
     status.credentials = credentials::condition::status(desired, observed, previous);
     let facts = Facts {
         desired,
@@ -154,6 +161,20 @@ pub fn invalid(
         conditions: conditions::invalid(&errors.to_string(), generation, &previous.conditions, now),
         ..previous.clone()
     }
+}
+
+/// Returns the status to start from if the spec is invalid, or if no spec is in force. The plan is then
+/// that of [`crate::plan_for_invalid_spec`].
+pub fn unusable(
+    cluster: &GuestCluster,
+    errors: Option<&SpecErrors>,
+    now: Timestamp,
+) -> Option<GuestClusterStatus> {
+    let previous = || cluster.status.clone().unwrap_or_default();
+    // Class admission has written the conditions.
+    only_revokes(cluster)
+        .then(previous)
+        .or_else(|| Some(invalid(cluster, errors?, &previous(), now)))
 }
 
 /// Inputs of the pool statuses.
@@ -330,6 +351,8 @@ impl Pools<'_> {
             boot_instance: previous
                 .and_then(|p| p.boot_instance.clone())
                 .or_else(|| running.map(|vmi| vmi.meta.uid.clone())),
+            instance: machine.later_instance().cloned(),
+            replacement_requested: self.is_replacement_requested(machine),
             certificate_settings: previous
                 .and_then(|p| p.certificate_settings.clone())
                 .or_else(|| {
@@ -354,6 +377,15 @@ impl Pools<'_> {
                 .filter(|_| self.mode.runs(Activity::Remediation))
                 .map(Time),
         }
+    }
+
+    fn is_replacement_requested(&self, machine: &MachineView<'_>) -> bool {
+        let machines = self.ordinals.machines.values();
+        let active = machines.filter(|m| m.pool == machine.pool && !m.is_leaving());
+        let pool = self.desired.pool(&machine.pool);
+        (self.desired.asks_to_replace(&machine.name) && !machine.is_unmanaged())
+            || (machine.previous.is_some_and(|p| p.replacement_requested)
+                && pool.is_some_and(|pool| crate::facts::count(active.count()) > pool.replicas))
     }
 
     fn recorded_now(&self, pool: &str) -> Option<u32> {

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use guestcluster_api::labels;
+use guestcluster_api::labels::Role;
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::spec::RotationStep;
 use guestcluster_testkit::build::ClusterBuilder;
@@ -81,6 +82,8 @@ fn operation() -> impl Strategy<Value = Step> {
     ];
     let simple = vec![
         Step::Revoke,
+        Step::BindGroup(true),
+        Step::BindGroup(false),
         Step::Backup,
         Step::CancelRestore,
         Step::Orphan,
@@ -90,10 +93,14 @@ fn operation() -> impl Strategy<Value = Step> {
         Step::VerifyKubelets,
         Step::AddClass,
     ];
+    let role = || select(vec![Role::ControlPlane, Role::Worker]);
     let on = || prop::bool::weighted(0.4);
     prop_oneof![
         6 => select(simple),
         8 => (select(SWITCHES.to_vec()), on()).prop_map(|(step, is_on)| step(is_on)),
+        3 => (select(guestcluster_testkit::Feature::ALL), on()).prop_map(|(feature, is_on)| Step::Switch(feature, is_on)),
+        1 => (role(), any::<bool>()).prop_map(|(role, is_on)| Step::Replace(role, is_on)),
+        1 => (role(), any::<bool>()).prop_map(|(role, is_on)| Step::Restart(role, is_on)),
         1 => select(rotations).prop_map(Step::Rotate),
         3 => select(restores).prop_map(Step::Restore),
         1 => (select(faults), on()).prop_map(|(fault, is_on)| Step::Inject(fault, is_on)),
@@ -102,9 +109,10 @@ fn operation() -> impl Strategy<Value = Step> {
 }
 
 /// Each of these is undone by `false`.
-const SWITCHES: [fn(bool) -> Step; 8] = [
+const SWITCHES: [fn(bool) -> Step; 9] = [
     Step::Pause,
     Step::Hibernate,
+    Step::CloseWindow,
     Step::LimitQuota,
     Step::BreakStorageClass,
     Step::BreakBootstrap,

@@ -4,15 +4,16 @@
 
 #![cfg(test)]
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use guestcluster_api::operations::Activity;
-use guestcluster_testkit::pairs::{Depth, Operation, Point, covering, guest, points};
+use guestcluster_testkit::pairs::{Depth, Operation, Point, covering, guest, points, settle};
 
 /// Returns the first failure of a pair. Without a second operation, the first is only undone.
-fn cross(
-    points: &[Point],
+fn cross<'a>(
+    points: impl Iterator<Item = &'a Point>,
     second: Option<Operation>,
     depth: Depth,
 ) -> Result<(), (String, String)> {
@@ -27,38 +28,39 @@ fn cross(
     Ok(())
 }
 
-fn cross_all(control_plane: i32, depth: Depth) {
+/// Each pair uses one in `stride` of the points, and the next pair the following ones.
+fn cross_all(control_plane: i32, depth: Depth, stride: usize) {
     #[allow(clippy::disallowed_methods, reason = "selects tests")]
     let only = std::env::var("GUESTCLUSTER_PAIR").ok();
-    let guests = [false, true].map(|has_volume| {
-        let mut guest = guest(control_plane, has_volume);
-        guest.set_logging(only.is_some());
-        guest
-    });
+    let mut guest = guest(control_plane, true);
+    guest.set_logging(only.is_some());
     let (queue, failures) = (
         Mutex::new(Operation::ALL.iter()),
         Mutex::new(BTreeMap::<_, Vec<_>>::new()),
     );
     let work = || {
         for first in std::iter::from_fn(|| queue.lock().unwrap().next()) {
-            let guest = &guests[usize::from(*first == Operation::RestoreVolumes)];
-            let [some, all] = [depth, Depth::Reconciles].map(|depth| points(guest, *first, depth));
-            let with_volume = points(&guests[1], *first, depth);
-
-            for second in Operation::ALL.iter().copied().map(Some).chain([None]) {
+            let [some, all] = [depth, Depth::Reconciles].map(|depth| {
+                let guest = &guest;
+                LazyCell::new(move || points(guest, *first, depth))
+            });
+            let seconds = Operation::ALL.iter().copied().map(Some).chain([None]);
+            for (number, second) in seconds.enumerate() {
                 let name = second.map_or(format!("{first:?} undone"), |second| {
                     format!("{first:?} {second:?}")
                 });
-                let points = match second {
-                    None => &all,
-                    Some(Operation::RestoreVolumes) => &with_volume,
-                    Some(_) => &some,
-                };
                 if only
-                    .as_ref()
-                    .is_none_or(|only| only.split(',').any(|one| one == name))
-                    && let Err((error, log)) = cross(points, second, depth)
+                    .iter()
+                    .any(|only| only.split(',').all(|one| one != name))
                 {
+                    continue;
+                }
+                let (points, stride) = match second {
+                    None => (&all, 1),
+                    Some(_) => (&some, stride.min(some.len())),
+                };
+                let points = points.iter().skip(number % stride).step_by(stride);
+                if let Err((error, log)) = cross(points, second, depth) {
                     if only.is_some() {
                         println!("=== {name}: {error}\n{log}");
                     }
@@ -85,20 +87,36 @@ fn cross_all(control_plane: i32, depth: Depth) {
 }
 
 #[test]
+fn every_pair_in_every_third_phase() {
+    cross_all(1, Depth::Phases, 3);
+}
+
+#[test]
+#[ignore = "needs time"]
 fn every_pair_in_every_phase() {
-    cross_all(1, Depth::Phases);
+    cross_all(1, Depth::Phases, 1);
 }
 
 #[test]
 #[ignore = "needs time"]
 fn every_pair_at_every_reconcile() {
-    cross_all(1, Depth::Reconciles);
+    cross_all(1, Depth::Reconciles, 1);
 }
 
 #[test]
 #[ignore = "needs time"]
 fn every_pair_with_three_members() {
-    cross_all(3, Depth::Phases);
+    cross_all(3, Depth::Phases, 1);
+}
+
+#[test]
+fn a_removal_without_a_cause_is_noticed() {
+    let mut world = guest(1, false);
+    // No operation edits this, so the check does not know it as a cause.
+    world.edit(|cluster| cluster.spec.image_repository = Some("example.com".to_owned()));
+    settle(&mut world);
+    let error = "prod-cp-1 was removed without a cause (reason: Outdated)";
+    assert_eq!(world.needless_removal(), Some(error));
 }
 
 #[test]

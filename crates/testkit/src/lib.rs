@@ -8,10 +8,11 @@ pub mod build;
 pub mod model;
 pub mod pairs;
 mod rng;
+pub mod schema;
 pub mod world;
 
 pub use build::{cluster, guest_infra};
-pub use world::{Fault, ReconcileFault, RestoreKind, Step, Transition, World};
+pub use world::{Fault, Feature, ReconcileFault, RestoreKind, Step, Transition, World};
 
 /// With glibc, the simulator spends a quarter of its time allocating.
 #[global_allocator]

@@ -1,6 +1,6 @@
 //! Starts each operation in every phase of each other one, and checks what becomes of the guest:
 //!
-//! 1. No worker, disk or volume is lost unless an operation asked for that.
+//! 1. No worker, disk or volume is lost unless an operation asked for that, and each removal has its cause.
 //! 2. The guest serves again, and the operator falls idle.
 //! 3. A revocation takes effect, and revoked or dropped credentials stay dead.
 //! 4. An edit that its class rejects creates no machine.
@@ -54,7 +54,10 @@ pub fn guest(control_plane: i32, has_volume: bool) -> World {
                 ..Volumes::default()
             });
         });
-    let mut world = World::new(0, cluster.build()).single_step();
+    let mut world = World::new(0, cluster.build())
+        .single_step()
+        .with_controllers();
+    world.step(Step::BindGroup(true));
     for step in [Step::Autoscaling(true), Step::Autoscale(2), Step::Revoke] {
         world.step(step);
         settle(&mut world);
@@ -74,21 +77,30 @@ pub fn settle(world: &mut World) {
     run(world, |_, _| {});
 }
 
-fn run(world: &mut World, mut visit: impl FnMut(&World, &Plan)) {
-    let (mut last, mut waits) = (None, 0);
-    for _ in 0..MAX_RECONCILES {
-        let plan = world.reconcile(ReconcileFault::None);
-        visit(world, &plan);
-        let before = plan.actions.is_empty().then(|| world.fingerprint());
+pub(crate) fn run(world: &mut World, mut visit: impl FnMut(&World, &Plan)) {
+    // The state that the last reconcile left, if it took no action.
+    let (mut seen, mut waits) = (None, 0);
+    for round in 0..MAX_RECONCILES {
+        let plan = match round {
+            0 => Some(world.reconcile(ReconcileFault::None)),
+            _ => world.reconcile_if_due(),
+        };
+        let is_idle = plan.iter().all(|plan| plan.actions.is_empty());
+        let before = is_idle.then(|| world.fingerprint());
+        let is_seen = is_idle && before == seen;
+        if let Some(plan) = &plan {
+            visit(world, plan);
+            seen = before;
+        }
         world.advance(3);
-        if before.is_some() && before == last && before == Some(world.fingerprint()) {
+        let is_still = (is_seen || plan.is_none()) && before == Some(world.fingerprint());
+        if is_still && (is_seen || !world.skip_to_requeue()) {
             if waits == 2 || world.is_ready() || world.running().is_empty() {
                 return;
             }
             waits += 1;
             world.skip(PATIENCE);
         }
-        last = before;
     }
 }
 
@@ -272,6 +284,7 @@ fn check_status(world: &World) -> Result<(), String> {
     let is_done = world.is_ready() && world.is_up_to_date() && !spec.hibernated;
     ensure(
         is_done
+            || world.awaits_window()
             || [Hibernated, Paused, Reconciling, Stalled]
                 .into_iter()
                 .any(is),
@@ -297,6 +310,9 @@ fn check_status(world: &World) -> Result<(), String> {
         !world.endpoint_serves() || world.accepts_only_current_kubeconfig(),
         "the revocation is incomplete",
     )?;
+    if let Some(work) = world.unfinished_work().filter(|_| is_done && !is(Stalled)) {
+        return Err(work.to_owned());
+    }
     let (pool, status) = (&spec.workers[0], world.status());
     let exceeds = status
         .workers
@@ -330,12 +346,13 @@ fn check_data(world: &World, operations: &[Operation]) -> Result<(), String> {
             || !world.running().contains(&(**name).to_owned())
     });
     ensure(lost.count() <= asked + patched, "a worker was deleted")?;
-    if !operations.contains(&Operation::RestoreVolumes) {
-        return Ok(());
+    if let Some(error) = world.needless_removal() {
+        return Err(error.to_owned());
     }
+    let may_rewind = is_restored && operations.contains(&Operation::RestoreVolumes);
     let data = world.read_volume(VOLUME);
     ensure(
-        data == Some("current") || (is_restored && data == Some("saved")),
+        data == Some("current") || (may_rewind && data == Some("saved")),
         "a volume lost its data",
     )
 }

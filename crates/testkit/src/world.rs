@@ -1,19 +1,26 @@
 //! A simulation of one GuestCluster and its environment.
 //!
 //! Time advances by [`TICK`]. In each tick, KubeVirt's controllers and every machine take at most
-//! one step, paced by the seed. The operator runs only on [`Step::Reconcile`]. Invariants are
-//! checked at every action, and failures are collected in [`World::violations`].
+//! one step, paced by the seed. The operator runs on [`Step::Reconcile`], or when its queue says so.
+//! Invariants are checked at every action, and failures are collected in [`World::violations`].
 
+mod addons;
 mod adopted;
 mod autoscaler;
+mod backups;
 mod baking;
 mod boot;
+mod certificates;
 mod class;
 mod commands;
+mod contents;
+mod controllers;
 mod day_two;
 mod devices;
 mod edits;
 mod fingerprint;
+mod fleet;
+mod groups;
 mod guest;
 mod invariants;
 mod kubelets;
@@ -26,7 +33,10 @@ mod objects;
 mod observe;
 mod operator;
 mod ownership;
+mod queue;
+mod requests;
 mod restore;
+mod revisions;
 mod revocation;
 mod security;
 mod snapshots;
@@ -40,6 +50,7 @@ use std::sync::Arc;
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::{ConditionType, GuestCluster, GuestClusterStatus};
+use guestcluster_planner::desired::DefaultImages;
 use guestcluster_planner::networks::Networks;
 use guestcluster_planner::observed::{Infra, Observed, VolumeAffinity};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -50,7 +61,10 @@ use guest::{Guest, Machine};
 use invariants::Invariants;
 use objects::Objects;
 
+pub use contents::Contents;
+pub use controllers::Feature;
 pub use edits::{ELASTIC_POOL, RestoreKind};
+pub use fleet::Fleet;
 pub use step::{ReconcileFault, Step};
 pub use transitions::Transition;
 
@@ -90,11 +104,15 @@ pub enum Fault {
     MountsFail,
     /// A builder cannot download anything.
     MirrorDown,
+    /// A builder makes an image whose machines fail their bootstrap.
+    BadPackage,
 }
 
 /// A simulated GuestCluster and its environment.
 #[derive(Clone, Debug)]
 pub struct World {
+    /// The defaults of the operator's release.
+    pub default_images: DefaultImages,
     now: Timestamp,
     rng: Rng,
     /// Source of UIDs, resource versions and addresses.
@@ -116,10 +134,12 @@ pub struct World {
     retained: BTreeMap<String, BTreeMap<String, String>>,
     machines: BTreeMap<String, Machine>,
     guest: Guest,
+    controllers: controllers::Controllers,
     kubelets: kubelets::Kubelets,
     restores: restore::Restores,
     bakes: baking::Bakes,
     class: Option<Arc<guestcluster_api::GuestClusterClass>>,
+    fleet_rollout: Option<Arc<guestcluster_api::GuestClusterRollout>>,
     commands: commands::Commands,
     revocations: revocation::Revocations,
     /// The deleted GuestCluster, until another one has taken its guest back.
@@ -143,6 +163,8 @@ pub struct World {
     last_observed: Option<Arc<Observed>>,
     /// Consecutive failed guest probes.
     failures: u32,
+    /// `None` if a reconcile is due.
+    wait: Option<Arc<queue::Wait>>,
     invariants: Invariants,
     log: Vec<String>,
     logging: bool,
@@ -158,6 +180,7 @@ impl World {
             cluster: Some(cluster),
             infra: guest_infra(4),
             networks: Networks::default(),
+            default_images: DefaultImages::default(),
             image_shared: false,
             faults: BTreeSet::new(),
             damaged: BTreeMap::new(),
@@ -167,9 +190,11 @@ impl World {
             retained: BTreeMap::new(),
             machines: BTreeMap::new(),
             guest: Guest::default(),
+            controllers: controllers::Controllers::default(),
             kubelets: kubelets::Kubelets::default(),
             restores: restore::Restores::default(),
             class: None,
+            fleet_rollout: None,
             bakes: baking::Bakes::default(),
             commands: commands::Commands::default(),
             revocations: revocation::Revocations::default(),
@@ -184,6 +209,7 @@ impl World {
             images: BTreeMap::new(),
             last_observed: None,
             failures: 0,
+            wait: None,
             invariants: Invariants::default(),
             log: Vec::new(),
             logging: true,
@@ -206,6 +232,7 @@ impl World {
             let before = cluster.spec.workers.clone();
             edit(cluster);
             self.invariants.workers.note_edit(&before, cluster);
+            self.invariants.causes.note_edit(&cluster.spec);
             let generation = cluster.metadata.generation.unwrap_or_default();
             cluster.metadata.generation = Some(generation + 1);
         }
@@ -337,6 +364,7 @@ impl World {
         self.run_kubevirt();
         self.run_machines();
         self.run_commands();
+        self.run_controllers();
         self.check_revoked();
         self.update_invariants();
     }

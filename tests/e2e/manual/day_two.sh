@@ -11,6 +11,12 @@ step hibernate and resume
 kubectl guestcluster hibernate prod -n tenant-a | has 'All machines are stopped'
 kubectl guestcluster resume prod -n tenant-a | has 'not hibernated'
 
+step restart and replace a worker
+kubectl guestcluster restart prod prod-general-1 -n tenant-a | has Restarted
+confirm kubectl guestcluster replace prod prod-general-1 -n tenant-a | has Replaced
+kubectl -n tenant-a annotate --overwrite guestcluster prod "guestcluster.dev/open-until=$(date -u -d +2hours +%FT%TZ)"
+settle
+
 step revoke
 kubectl guestcluster kubeconfig prod -n tenant-a > prod.kubeconfig
 kubectl -n tenant-a patch guestcluster prod --type=merge -p '{"spec": {"credentials": {"kubeconfigGeneration": 1}}}'

@@ -2,6 +2,7 @@
 
 pub(crate) mod minors;
 pub(crate) mod node;
+mod refresh;
 mod repair;
 
 use std::path::Path;
@@ -32,6 +33,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(create_upgrade_and_repair, faults),
         scenario!(repair::keep_a_working_image, faults),
         scenario!(share_and_refresh, faults),
+        scenario!(refresh::refresh_halts_at_canary, faults),
         scenario!(report_failures, faults),
     ]
 }

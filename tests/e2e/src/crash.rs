@@ -1,6 +1,6 @@
 //! The fault-injection matrix. A fake guest goes through its lifecycle while chosen writes crash or
 //! freeze the operator, fail, time out or stall its watches. The final state must match a run
-//! without faults.
+//! without faults, and no further machine may have been replaced.
 //!
 //! The infrastructure's control plane, KubeVirt's controllers and the operator with its RBAC are
 //! real. Machines and guests are fakes.
@@ -36,7 +36,7 @@ use operation::Operation;
 use process::{OperatorConfig, Process, write_kubeconfig};
 use proxy::{Handler, Proxy};
 use schedule::Schedule;
-use snapshot::{GuestState, Snapshot, snapshot};
+use snapshot::{GuestState, Machines, Snapshot, machines, snapshot};
 pub use table::COLUMNS;
 use table::Table;
 use watches::Watches;
@@ -209,17 +209,18 @@ impl<'a> Harness<'a> {
         cluster: &Cluster<'_>,
         baseline: &mut BTreeMap<Operation, Snapshot>,
     ) -> anyhow::Result<()> {
+        let old = &machines(cluster).await?;
         operation.start(cluster).await?;
         operation.wait(cluster).await?;
         self.wait_for_faults().await?;
         self.check_invariants()?;
         let Some(baseline) = baseline.get(&operation) else {
-            let found = self.stable_snapshot(cluster).await?;
+            let found = self.stable_snapshot(cluster, old).await?;
             baseline.insert(operation, found);
             return Ok(());
         };
         until("the state matches the baseline", SETTLE_TIMEOUT, || async {
-            let found = self.snapshot(cluster).await?;
+            let found = self.snapshot(cluster, old).await?;
             let missing: Vec<_> = baseline.difference(&found).collect();
             let surplus: Vec<_> = found.difference(baseline).collect();
             anyhow::ensure!(
@@ -241,16 +242,20 @@ impl<'a> Harness<'a> {
     }
 
     /// Returns the state once it stops changing.
-    async fn stable_snapshot(&self, cluster: &Cluster<'_>) -> anyhow::Result<Snapshot> {
+    async fn stable_snapshot(
+        &self,
+        cluster: &Cluster<'_>,
+        old: &Machines,
+    ) -> anyhow::Result<Snapshot> {
         let started = Instant::now();
-        let (mut before, mut since) = (self.snapshot(cluster).await?, started);
+        let (mut before, mut since) = (self.snapshot(cluster, old).await?, started);
         while since.elapsed() < STABLE_FOR {
             anyhow::ensure!(
                 started.elapsed() < SETTLE_TIMEOUT,
                 "the state keeps changing"
             );
             tokio::time::sleep(POLL_INTERVAL).await;
-            let found = self.snapshot(cluster).await?;
+            let found = self.snapshot(cluster, old).await?;
             let unfinished = |line: &String| UNFINISHED.iter().any(|suffix| line.ends_with(suffix));
             if found != before || found.iter().any(unfinished) {
                 (before, since) = (found, Instant::now());
@@ -259,9 +264,9 @@ impl<'a> Harness<'a> {
         Ok(before)
     }
 
-    async fn snapshot(&self, cluster: &Cluster<'_>) -> anyhow::Result<Snapshot> {
+    async fn snapshot(&self, cluster: &Cluster<'_>, old: &Machines) -> anyhow::Result<Snapshot> {
         let guest = GuestState::capture(&self.fakes.world(), cluster.namespace, cluster.name);
-        snapshot(cluster, &guest).await
+        snapshot(cluster, &guest, old).await
     }
 
     /// Fails if an invariant was violated or the fake guest got an unsupported request.

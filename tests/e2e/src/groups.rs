@@ -89,7 +89,7 @@ pub fn all() -> Vec<Group> {
             .rig(|options| options.hosts = 6)
             .timeout(30),
         Group::new("operations", crate::operations::scenarios, 9).rig(|_| {}),
-        Group::new("baking", crate::baking::scenarios, 9)
+        Group::new("baking", crate::baking::scenarios, 13)
             .installs_operator()
             .prepare(crate::baking::prepare)
             .timeout(25),
@@ -108,7 +108,7 @@ pub fn all() -> Vec<Group> {
         Group::new("elastic", crate::elastic::scenarios, 12)
             .rig(|_| {})
             .prepare(|_, progress| crate::elastic::gateway::prepare(progress)),
-        Group::new("sequences", crate::sequences::scenarios, 2)
+        Group::new("sequences", crate::sequences::scenarios, 4)
             .rig(|options| options.fake_vms = true)
             .timeout(24 * 60),
         Group::new("infrastructure", crate::infrastructure::scenarios, 8),
@@ -122,6 +122,7 @@ pub fn all() -> Vec<Group> {
         Group::new("security", crate::security::scenarios, 18)
             .prepare(|_, progress| guestcluster_infra::addon_images::ensure(progress))
             .timeout(30),
+        Group::new("access", crate::security::withdrawal::scenarios, 6).timeout(20),
         Group::new("settings", crate::settings::scenarios, 5),
         // It leaves classes, devices and huge pages behind, so it gets its own infrastructure.
         Group::new("examples", crate::examples::scenarios, 10)

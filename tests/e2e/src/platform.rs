@@ -4,7 +4,7 @@ pub(crate) mod classes;
 mod gameday;
 pub(crate) mod monitoring;
 mod plugin;
-mod rollout;
+pub(crate) mod rollout;
 
 use crate::scenario;
 use crate::suite::Scenario;
@@ -18,6 +18,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(plugin::capacity_agrees_with_scheduler, faults),
         scenario!(plugin::kubeconfig_and_describe, faults),
         scenario!(plugin::plan_with_class, faults),
+        scenario!(plugin::machine::tenant_replaces_and_restarts, faults),
         scenario!(monitoring::dashboards_and_alerts, faults),
         scenario!(gameday::interrupted_gameday_cleans_up, faults),
         scenario!(gameday::gameday_fails_without_load_balancer, faults),

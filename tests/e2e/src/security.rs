@@ -2,6 +2,7 @@
 
 mod identity;
 mod kubelets;
+pub(crate) mod withdrawal;
 
 use std::collections::BTreeSet;
 

@@ -47,18 +47,21 @@ pub fn scenarios() -> Vec<Scenario> {
     vec![scenario!(generated_sequences, faults)]
 }
 
-/// Runs the seeds of CI, or `GUESTCLUSTER_SEQUENCES` seeds from `GUESTCLUSTER_SEED` on.
+/// Runs the seeds of CI and, with `--full`, as many fresh ones. Or runs
+/// `GUESTCLUSTER_SEQUENCES` seeds from `GUESTCLUSTER_SEED` on.
 pub(crate) async fn generated_sequences(env: &TestEnv) -> Result<()> {
     let seeds = match (
         setting("GUESTCLUSTER_SEED")?,
         setting("GUESTCLUSTER_SEQUENCES")?,
     ) {
+        (None, None) if env.full => [SEEDS, SEEDS.map(|_| rand::random::<u32>().into())].concat(),
         (None, None) => SEEDS.to_vec(),
         (first, count) => {
             let first = first.unwrap_or_else(|| rand::random::<u32>().into());
             (first..first.saturating_add(count.unwrap_or(1))).collect()
         }
     };
+    println!("  seeds {seeds:?}");
     let steps = setting("GUESTCLUSTER_STEPS")?.unwrap_or(STEPS);
     let (run, deletions) = (env.infra()?.run_dir().clone(), Arc::<Deletions>::default());
     let fakes = FakeGuests::start(env.client(), run, Timing::FAST, deletions.clone()).await?;

@@ -16,6 +16,7 @@ mod least_privilege;
 mod limits;
 mod orphaning;
 mod platforms;
+mod restore;
 mod rules;
 mod tenants;
 mod volumes;

@@ -54,6 +54,12 @@ pub struct AppliedClass {
     /// What the guest returns to if a restore with an edit does not complete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before_restore: Option<BeforeRestore>,
+    /// The time of the last image refresh that has reached the guest. It acts like `spec.rolloutAfter`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub images_after: Option<Time>,
+    /// `spec.rolloutAfter` while it lies in the future, and `imagesAfter` applies instead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub future_rollout_after: Option<Time>,
     /// The tenant's spec, after [`GuestCluster::apply_class`] has replaced it.
     #[serde(skip)]
     pub requested: Option<Arc<GuestClusterSpec>>,
@@ -103,6 +109,7 @@ impl AppliedClass {
     /// Returns the effective spec with the operations of the tenant's, which no rejection holds up.
     pub fn spec_with(&self, requested: &GuestClusterSpec) -> Option<GuestClusterSpec> {
         let mut spec = self.spec()?.with_operations_of(requested);
+        spec.rollout_after = self.rollout_after(spec.rollout_after);
         let generation = &mut spec.credentials.kubeconfig_generation;
         match requested.credentials.kubeconfig_generation {
             0 if self.rejection.is_some() => *generation = self.own_generation().unwrap_or(0),
@@ -113,6 +120,13 @@ impl AppliedClass {
             addon.namespace = self.addon_namespaces.get(&addon.name).cloned();
         }
         Some(spec)
+    }
+
+    /// Returns the `rolloutAfter` in force, given the tenant's.
+    pub fn rollout_after(&self, own: Option<Time>) -> Option<Time> {
+        let future = self.future_rollout_after.as_ref();
+        own.filter(|own| future.is_none_or(|future| own < future))
+            .max(self.images_after.clone())
     }
 
     /// Returns the `kubeconfigGeneration` of the class's template.

@@ -38,6 +38,8 @@ documented! {
     Orphaning,
     /// The guest is deleted.
     Deleting,
+    /// After a rollback, the guest uses fields that the operator does not know or that were pruned.
+    SettingsMissing,
 }
 
 /// How far a hibernation has affected the machines.
@@ -89,6 +91,8 @@ pub struct Signals {
     pub orphaning: bool,
     /// The spec does not parse.
     pub invalid: bool,
+    /// The spec lacks settings that no user has removed.
+    pub lacks_settings: bool,
     /// The spec has an edit that only a restore may act on.
     pub has_held_edit: bool,
     /// The spec from before that edit is known, and in force.
@@ -113,6 +117,10 @@ impl Signals {
         Self {
             restore: is_new.then_some(RestorePhase::Verifying).or(phase),
             invalid: has_reason(status, ConditionType::Accepted, Reason::InvalidSpec),
+            lacks_settings: status
+                .newer_settings
+                .iter()
+                .any(|own| !own.missing.is_empty()),
             initialised: status.initialised,
             has_control_plane: status.control_plane.replicas > 0,
             power: Power::of(status),
@@ -132,6 +140,7 @@ impl Signals {
             _ if self.deleting && self.orphaning => Mode::Orphaning,
             _ if self.deleting => Mode::Deleting,
             _ if self.invalid => Mode::InvalidSpec,
+            _ if self.lacks_settings => Mode::SettingsMissing,
             Some(Stopping | Cancelling) => Mode::Switching,
             Some(Restoring | Joining | CleaningUp) => Mode::Rebuilding,
             _ if self.hibernated && self.power == Power::Off => Mode::Hibernated,
@@ -148,17 +157,21 @@ impl Signals {
         }
     }
 
-    /// Returns why an activity does not run. An invalid spec or a blocked deletion interrupts a
-    /// restore or a hibernation, and lifts none of its holds on data.
+    /// Returns why an activity does not run. An invalid or incomplete spec or a blocked deletion
+    /// interrupts a restore or a hibernation, and lifts none of its holds on data.
     pub fn hold(self, activity: super::Activity) -> Option<&'static str> {
         let interrupted = Self {
             invalid: false,
             deleting: false,
             ..self
         };
-        self.mode()
-            .hold(activity)
-            .or(interrupted.mode().hold(activity))
+        let complete = Self {
+            lacks_settings: false,
+            ..interrupted
+        };
+        [self, interrupted, complete]
+            .iter()
+            .find_map(|signals| signals.mode().hold(activity))
     }
 
     /// Returns the signals of a GuestCluster that has its spec in force.
@@ -194,6 +207,9 @@ impl Mode {
             Self::Creating => "the guest is waiting for its first control-plane machine",
             Self::Running => "the guest is running",
             Self::InvalidSpec => "the guest's spec is invalid: see its Accepted condition",
+            Self::SettingsMissing => {
+                "the guest lacks settings after a rollback: see its Accepted condition"
+            }
             Self::Paused => "the guest is paused: set spec.paused to false",
             Self::AwaitingRestore => "the guest's spec is waiting for a restore",
             Self::Verifying | Self::Switching | Self::Rebuilding => "the guest is being restored",

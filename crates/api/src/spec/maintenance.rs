@@ -1,10 +1,13 @@
-//! Settings for host drains.
+//! Maintenance windows, and settings for host drains.
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Settings for host drains.
+use crate::rollout::Window;
+
+/// Maintenance windows, and settings for host drains.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Maintenance {
@@ -16,6 +19,18 @@ pub struct Maintenance {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 3600))]
     pub latency_timeout_seconds: Option<i32>,
+    /// When planned replacements of machines may start. Default: at any time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16))]
+    pub windows: Vec<Window>,
+    /// Time zone of `windows`, such as `Europe/Berlin`. Default: UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64), pattern("^[A-Za-z][-+_/A-Za-z0-9]*$"))]
+    pub time_zone: Option<String>,
+    /// No planned replacement starts before this time (RFC 3339).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(transform = crate::rules::time)]
+    pub frozen_until: Option<Time>,
 }
 
 /// Live migration limits.

@@ -5,6 +5,10 @@ use crate::archive::Manifest;
 use crate::transport::Client;
 
 fn error_after(edit: impl FnOnce(&mut Header)) -> String {
+    error_with(&["prod-ca"], edit)
+}
+
+fn error_with(secrets: &[&str], edit: impl FnOnce(&mut Header)) -> String {
     let mut header = Header {
         manifest: Manifest {
             cluster: "prod".to_owned(),
@@ -28,11 +32,11 @@ fn error_after(edit: impl FnOnce(&mut Header)) -> String {
         last_ordinals: [("cp".to_owned(), 3)].into(),
         ..SnapshotTask::default()
     };
-    let digests = [(
-        "prod-ca".to_owned(),
-        [("tls.key".to_owned(), key_digest(b"key"))].into(),
-    )];
-    check(&header, &task, &digests.into())
+    let keys = BTreeMap::from([("tls.key".to_owned(), key_digest(b"key"))]);
+    let digests = secrets
+        .iter()
+        .map(|name| ((*name).to_owned(), keys.clone()));
+    check(&header, &task, &digests.collect())
         .err()
         .unwrap_or_default()
 }
@@ -76,6 +80,16 @@ fn rejects_backup_that_does_not_fit_the_spec() {
         let error = error_after(|h| h.resources[0][part][field] = value);
         assert!(error.contains(expected), "{error}");
     }
+}
+
+#[test]
+fn only_an_unencrypted_backup_may_lack_the_encryption_key() {
+    let secrets = ["prod-ca", "prod-encryption"];
+    assert_eq!(error_with(&secrets, |_| {}), "");
+    let error = error_with(&secrets, |h| {
+        h.resources[0]["spec"]["security"] = json!({ "hardened": true })
+    });
+    assert!(error.contains("Secret prod-encryption"), "{error}");
 }
 
 #[test]

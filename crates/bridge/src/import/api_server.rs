@@ -1,6 +1,4 @@
 //! Turns API server flags and their inline files into `audit` and `oidc`.
-//!
-//! A GuestCluster has no `extraVolumes`, so the flags alone would point to files that are not mounted.
 
 use guestcluster_api::spec::{Audit, ControlPlane, Oidc};
 use guestcluster_bootstrap::ApiServerOptions;

@@ -38,10 +38,10 @@ guest:
   status:
     copy: >-
       addressChange capacity conditions controlPlane credentials endpoint enforced historyUID initialised mtu nodeImages
-      observedGeneration originalUID rejectedWrites resumeBy templateAliases version workers workersSummary
+      nodeImageTime observedGeneration originalUID rejectedWrites resumeBy templateAliases version workers workersSummary
     # A message can quote the add-on's Secret.
     addons: {copy: name phase revision}
-    class: {copy: effectiveSince name observedGeneration quota rejection revision, effectiveSpec: *spec}
+    class: {copy: effectiveSince futureRolloutAfter imagesAfter name observedGeneration quota rejection revision, effectiveSpec: *spec}
     restore:
       copy: canRollBack discardedMachines firstMachine message phase replacedMachines restartedMachines version volumes
       request: *restore

@@ -7,10 +7,11 @@ use anyhow::{Context as _, ensure};
 use guestcluster_api::backup::IDENTITY_KEY;
 use guestcluster_api::labels;
 use guestcluster_api::restore::RestoreRequest;
-use guestcluster_api::{GuestCluster, GuestClusterSpec};
+use guestcluster_api::{GuestCluster, GuestClusterClass, GuestClusterSpec};
 use guestcluster_backup::Keys;
 use guestcluster_backup::archive::{Header, read_header};
 use guestcluster_backup::restore::{last_ordinals, saved_cluster};
+use guestcluster_planner::credentials::group_bindings;
 use guestcluster_planner::decide::minor_release;
 use guestcluster_planner::desired::put_in_force;
 use guestcluster_planner::record;
@@ -19,8 +20,8 @@ use kube::api::{ApiResource, DynamicObject, Patch, PatchParams, PostParams};
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
-use super::Command;
 use super::source::{Source, value};
+use super::{Command, access};
 use crate::backup::download;
 
 const FIRST_ID: u32 = 1;
@@ -48,13 +49,7 @@ impl Command<'_> {
             .patch(name, &params, &Patch::Apply(&manifest))
             .await;
         checked.context("the GuestCluster would be rejected")?;
-        let warning = format!(
-            "{}\nThe guest is recreated on new machines. Data on its old disks and volumes is not \
-             restored.\nThe guest gets a new kubeconfig, so fetch it again afterwards.\n\
-             The original must not be running anywhere: both would accept the same \
-             credentials and run the same jobs.",
-            source.summary
-        );
+        let warning = format!("{}\n{}", source.summary, self.warning(&manifest).await);
         if self.confirm(&warning, &manifest)? {
             self.create_dependencies(&header).await?;
             self.clusters()
@@ -63,6 +58,23 @@ impl Command<'_> {
             println!("Created GuestCluster {name}");
         }
         Ok(FIRST_ID)
+    }
+
+    pub(super) async fn warning(&self, manifest: &Value) -> String {
+        let spec = &manifest["spec"];
+        format!(
+            "The guest is recreated on new machines. Data on its old disks and volumes is not \
+             restored.\nThe guest gets a new kubeconfig, so fetch it again afterwards.\n\
+             The original must not be running anywhere: both would accept the same \
+             credentials and run the same jobs.\n{}",
+            access::of_recreation(spec, self.class_template(spec).await.as_ref())
+        )
+    }
+
+    async fn class_template(&self, spec: &Value) -> Option<Value> {
+        let classes = Api::<GuestClusterClass>::all(self.client.clone());
+        let class = classes.get(spec["classRef"]["name"].as_str()?).await.ok()?;
+        Some(json!(class.spec.template))
     }
 
     async fn header(&self, source: &Source) -> anyhow::Result<Header> {
@@ -113,8 +125,7 @@ impl Command<'_> {
                 if resource.kind == "Secret"
                     && record::holders(&self.options.name).contains(&object.name_any())
                 {
-                    let record =
-                        record::from_backup(&saved_cluster(header)?.status.unwrap_or_default());
+                    let record = record::for_recreation(&saved_cluster(header)?);
                     object
                         .annotations_mut()
                         .insert(labels::RECORD.to_owned(), record);
@@ -144,6 +155,9 @@ pub(super) fn manifest(
         .into_values()
         .max()
         .unwrap_or_default();
+    // The spec in force may have groups that were withdrawn even before the backup.
+    let mut allowed = group_bindings(&cluster);
+    allowed.extend_from_slice(&cluster.requested_spec().security.group_bindings);
     // The class may have moved on, so the version is pinned. Without it, the effective spec is used.
     let drops_class = patch.and_then(|patch| patch.pointer("/spec/classRef")) == Some(&Value::Null);
     if cluster.requested_spec().class_ref.is_some() && !drops_class {
@@ -153,6 +167,11 @@ pub(super) fn manifest(
             ..super::revert::without_held_edit(&cluster)?
         };
     }
+    cluster
+        .spec
+        .security
+        .group_bindings
+        .retain(|binding| allowed.contains(binding));
     cluster.spec.restore = Some(RestoreRequest {
         id: FIRST_ID,
         last_ordinal,

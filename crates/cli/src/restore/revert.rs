@@ -16,6 +16,7 @@ impl Command<'_> {
         cluster: &GuestCluster,
         mut patch: Value,
     ) -> anyhow::Result<()> {
+        let access = super::access::of_revert(cluster, &patch);
         patch["metadata"]["uid"] = json!(cluster.uid());
         patch["spec"]["restore"] = json!({ "revertPatch": null });
         self.clusters()
@@ -26,7 +27,7 @@ impl Command<'_> {
             )
             .await
             .context("cannot revert the edit of --patch: try --cancel")?;
-        println!("Reverted the edit of --patch");
+        println!("Reverted the edit of --patch{access}");
         Ok(())
     }
 }

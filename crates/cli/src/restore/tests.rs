@@ -189,3 +189,62 @@ fn recreates_guest_with_or_without_its_class() {
         json!([null, "v1.36.3", "node", 3])
     );
 }
+
+fn with_admins(groups: &[&str]) -> Value {
+    let binding = |group: &&str| json!({ "group": group, "clusterRole": "cluster-admin" });
+    let mut cluster = cluster("Completed");
+    cluster["spec"]["security"]["groupBindings"] = groups.iter().map(binding).collect();
+    cluster
+}
+
+#[tokio::test]
+async fn recreation_lists_the_access_that_returns() {
+    // At the time of the backup, the edit that removed a group was waiting for quota.
+    let mut saved = with_admins(&["dev"]);
+    saved["spec"]["classRef"] = json!({ "name": "standard" });
+    saved["status"]["class"] = json!({
+        "effectiveSpec": with_admins(&["dev", "former"])["spec"].to_string(),
+        "rejection": { "reason": "TenantQuotaExceeded", "message": "" },
+    });
+    let header = Header {
+        resources: vec![saved],
+        manifest: Manifest {
+            kubernetes_version: "v1.36.3".to_owned(),
+            cluster: "prod".to_owned(),
+            ..Manifest::default()
+        },
+    };
+    let options = Line::parse_from(["restore", "prod"]).options;
+    let (mut command, _) = command(&options, "Completed");
+    (command.client, _) = fake::client(|_| {
+        let oidc = json!({ "issuerURL": "https://sso.example", "clientID": "guest" });
+        let template = json!({ "controlPlane": { "oidc": oidc } });
+        let spec = json!({ "revision": "2", "defaultVersion": "v1.36.3", "versions": [], "template": template });
+        (StatusCode::OK, json!({ "metadata": {}, "spec": spec }))
+    });
+    let lines = [
+        r#"group "dev" as "cluster-admin""#,
+        r#"provider "https://sso.example", from class "standard""#,
+        "former",
+    ];
+    for (spec, expected) in [
+        (json!({}), [true, true, false]),
+        (json!({ "classRef": null }), [true, false, false]),
+        (json!({ "security": null }), [false, true, false]),
+    ] {
+        let patch = json!({ "spec": spec });
+        let manifest = recreate::manifest(&header, RestoreRequest::default(), Some(&patch));
+        let text = command.warning(&manifest.unwrap()).await;
+        assert_eq!(lines.map(|line| text.contains(line)), expected, "{text}");
+    }
+}
+
+#[test]
+fn revert_lists_only_the_access_that_returns() {
+    let cluster = serde_json::from_value(with_admins(&["dev"])).unwrap();
+    assert_eq!(access::of_revert(&cluster, &with_admins(&[])), "");
+    assert_eq!(
+        access::of_revert(&cluster, &with_admins(&["dev", "ops"])),
+        "\nThis access returns:\n  group \"ops\" as \"cluster-admin\""
+    );
+}

@@ -4,13 +4,13 @@ mod client;
 pub(crate) mod requests;
 mod response;
 mod sources;
-mod sync;
 #[cfg(test)]
 mod tests;
 
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
+use guestcluster_planner::addons::sync;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::backoff::Jitter;
 use guestcluster_shell::health::Health;

@@ -24,6 +24,8 @@ use crate::error::Error;
 
 /// How often an unfinished rollout checks its timers and the infrastructure's versions.
 const ROLLOUT_POLL: Duration = Duration::from_secs(5);
+/// How often a class checks whether an image refresh is due.
+const REFRESH_POLL: Duration = Duration::from_secs(60);
 
 /// Runs the controller until shutdown. The queue holds class names.
 pub(crate) async fn run(
@@ -83,6 +85,10 @@ impl Reconcile<'_> {
         if self.advance_rollouts(class.as_deref(), &guests).await? {
             return Ok(Requeue::After(ROLLOUT_POLL));
         }
-        Ok(class.map_or(Requeue::Gone, |_| Requeue::OnChange))
+        Ok(match class {
+            Some(class) if class.spec.image_refresh.is_some() => Requeue::After(REFRESH_POLL),
+            Some(_) => Requeue::OnChange,
+            None => Requeue::Gone,
+        })
     }
 }

@@ -116,9 +116,8 @@ impl Context {
             desired: &desired,
         };
         let previous = cluster.status.clone().unwrap_or_default();
-        let invalid = errors
-            .as_ref()
-            .map(|errors| report::invalid(cluster, errors, &previous, now()));
+        let invalid = report::unusable(cluster, errors.as_ref(), now());
+        let is_invalid = invalid.is_some();
         // A running guest is still maintained, using the valid parts of its spec.
         if let Some(status) = invalid.as_ref().filter(|status| !status.initialised) {
             self.reporter()
@@ -160,7 +159,7 @@ impl Context {
             status: &status,
             now,
         };
-        self.execute_and_report(run, errors.is_some(), state).await
+        self.execute_and_report(run, is_invalid, state).await
     }
 
     async fn execute_and_report(
@@ -287,7 +286,12 @@ fn is_settled(plan: &Plan, requeue: Requeue) -> bool {
         Requeue::OnChange | Requeue::Gone => true,
         Requeue::After(wait) => wait >= SETTLED_REQUEUE.mul_f64(0.8),
     };
-    plan.actions.is_empty() && plan.holds.is_empty() && is_idle
+    // The wait for a window can last for weeks.
+    let is_held = plan
+        .holds
+        .iter()
+        .any(|h| h.reason != guestcluster_api::Reason::AwaitingWindow);
+    plan.actions.is_empty() && !is_held && is_idle
 }
 
 fn log(run: &Reconcile<'_>, execution: &Execution, requeue: Requeue) {

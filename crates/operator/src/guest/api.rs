@@ -9,6 +9,7 @@ mod components;
 mod credentials;
 mod drain;
 mod endpoint;
+mod groups;
 mod join_access;
 mod kubeadm;
 mod leases;
@@ -162,6 +163,7 @@ impl GuestApi<'_> {
         let (configuration, addons) = self.configuration(&client).await?;
         let info = self.cluster_info(&client).await?;
         let admin_group = self.admin_group(&client).await?;
+        let group_bindings = self.bound_groups(&client).await?;
         let kube_proxy = self.kube_proxy(&client).await?;
         let pods = self.pods_to_evict(&client, &nodes, filter).await?;
         Ok(Guest {
@@ -171,6 +173,7 @@ impl GuestApi<'_> {
             configuration,
             server: endpoint::server(&info),
             admin_group,
+            group_bindings,
             published_keys: credentials::keys(&info, labels::KEYS),
             retired_keys: credentials::keys(&info, labels::KEYS_RETIRED),
             addons,

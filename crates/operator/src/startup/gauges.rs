@@ -1,5 +1,7 @@
 //! Gauges computed from the stores at scrape time.
 
+mod upkeep;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -28,6 +30,7 @@ pub fn register_gauges(
         totals(sink, &clusters);
         cluster_health(sink, &clusters);
         machines(sink, &stores);
+        upkeep::gauges(sink, &stores, &clusters);
         crate::controllers::backup::gauges::gauges(sink, &stores);
         if let Some(failing) = analyzer.failing_hosts() {
             let help = "Hosts that fail the N+1 check";

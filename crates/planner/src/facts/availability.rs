@@ -133,6 +133,30 @@ impl<'c, 'a> Budget<'c, 'a> {
             || self.usable_without(pool, machine) >= size.saturating_sub(max_drains(context, pool))
     }
 
+    /// Returns why a requested restart cannot begin. Unlike a host, it can wait for any time.
+    pub(crate) fn requested_restart_blocker(&self, machine: &MachineView<'_>) -> Option<String> {
+        if !machine.is_usable() {
+            return None;
+        }
+        let is_disrupted = |m: &&MachineView<'_>| {
+            m.role == Role::Worker
+                && if is_restarting(m) {
+                    is_expected(self.context, m)
+                } else {
+                    m.is_up()
+                }
+        };
+        if let Some(other) = self.context.machines.values().find(is_disrupted) {
+            return Some(format!("{} is being drained or is not ready", other.name));
+        }
+        (!self.allows_restart(machine)).then(|| {
+            format!(
+                "pool {} has too few usable workers for its rollout.maxUnavailable",
+                machine.pool
+            )
+        })
+    }
+
     /// Returns what the restart of a worker on another host must wait for.
     pub(crate) fn restart_blocker(&self, machine: &MachineView<'_>) -> Option<String> {
         let context = self.context;

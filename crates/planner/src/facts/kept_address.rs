@@ -56,7 +56,7 @@ pub(crate) fn recorded_change<'a>(
     status: &'a GuestClusterStatus,
     now: Timestamp,
 ) -> Option<&'a AddressChange> {
-    let retry = desired.rollout_after.filter(|time| *time <= now);
+    let retry = desired.own_rollout_after().filter(|time| *time <= now);
     let change = status.address_change.as_ref();
     change.filter(|change| retry <= change.time.as_ref().map(|time| time.0))
 }

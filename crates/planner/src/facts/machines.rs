@@ -108,6 +108,8 @@ pub struct MachineView<'a> {
     pub waits_to_start: bool,
     /// It cannot reach the guest API because the endpoint is down.
     pub is_cut_off: bool,
+    /// Its API server is ready, but the operator's probe of the guest fails.
+    pub is_unreachable: bool,
     /// It has not begun its bootstrap, and a replacement stands a better chance.
     pub never_started: bool,
 }

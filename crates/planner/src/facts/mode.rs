@@ -25,6 +25,8 @@ pub(crate) fn signals(
     // Nothing is deleted while that is unknown.
     signals.orphaning = is_orphaning(desired, observed) != Ok(false);
     signals.invalid = false;
+    signals.lacks_settings = super::newer_settings::status(desired, observed, previous)
+        .is_some_and(|own| !own.missing.is_empty());
     signals.has_held_edit = desired.source.edit == Edit::Held;
     signals.has_earlier_spec = desired.source.is_earlier;
     signals.initialised = super::initialised(previous, machines);

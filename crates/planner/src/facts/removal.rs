@@ -106,7 +106,11 @@ pub(crate) fn activity(
     match reason {
         DisruptionReason::Lost | DisruptionReason::Unhealthy => Activity::Remediation,
         DisruptionReason::Evicted | DisruptionReason::CoLocated => Activity::HostDrain,
+        DisruptionReason::Restart => Activity::Restart,
         _ if is_new => Activity::Provisioning,
+        DisruptionReason::Outdated if context.desired.asks_to_replace(&machine.name) => {
+            Activity::Replacement
+        }
         DisruptionReason::Outdated | DisruptionReason::Displaced => Activity::Rollout,
         DisruptionReason::Surplus => Activity::ScaleDown,
     }

@@ -42,6 +42,8 @@ pub(crate) enum Cause {
     Template,
     /// It was created before `spec.rolloutAfter`.
     Requested,
+    /// Its class asks for a fresher image.
+    OldImage,
     /// Less than a third of its certificates' lifetime remains.
     Expiring,
     /// Its certificate lacks this SAN.
@@ -56,6 +58,8 @@ pub(crate) enum Cause {
     Displaced,
     /// Its root disk can never be filled.
     LostImage,
+    /// A user asked for its replacement.
+    Replace,
 }
 
 impl Cause {
@@ -64,9 +68,11 @@ impl Cause {
         match self {
             Self::Template => "spec changed".to_owned(),
             Self::Requested => "created before spec.rolloutAfter".to_owned(),
+            Self::OldImage => "its class refreshes the node image".to_owned(),
             Self::CertificateSettings => "certificate settings changed".to_owned(),
             Self::Rotation => "CAs and keys are rotated".to_owned(),
             Self::LostImage => "its node image was deleted before it was cloned".to_owned(),
+            Self::Replace => "requested".to_owned(),
             Self::Expiring => "certificates expire soon".to_owned(),
             Self::MissingSan(name) => format!("certificate lacks SAN {name}"),
             Self::StaleEndpoint(server) => format!("still using endpoint {server}"),
@@ -84,6 +90,9 @@ fn cause(context: &Context<'_>, machine: &MachineView<'_>) -> Option<Cause> {
     if machine.is_unmanaged() {
         return None;
     }
+    if context.desired.asks_to_replace(&machine.name) {
+        return Some(Cause::Replace);
+    }
     if context.matches_template(machine) == Some(false) {
         return Some(Cause::Template);
     }
@@ -95,7 +104,12 @@ fn cause(context: &Context<'_>, machine: &MachineView<'_>) -> Option<Cause> {
         return Some(Cause::LostImage);
     }
     if predates_rollout_after(context, machine) {
-        return Some(Cause::Requested);
+        let is_own = context.desired.own_rollout_after() == context.desired.rollout_after;
+        return Some(if is_own {
+            Cause::Requested
+        } else {
+            Cause::OldImage
+        });
     }
     if rotation::is_outdated(context, machine) {
         return Some(Cause::Rotation);
@@ -123,13 +137,17 @@ fn has_old_certificate_settings(context: &Context<'_>, machine: &MachineView<'_>
 /// A VM can be recreated on its old disk, so the machine dates from its user-data, or from the
 /// baked image of that disk.
 fn predates_rollout_after(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
-    let (Some(after), Some(vm)) = (context.desired.rollout_after, machine.vm) else {
+    let image = machine.root_disk.and_then(|disk| disk.node_image.as_ref());
+    // An image refresh has nothing new for a pool with an image of its own.
+    let after = image
+        .and(context.desired.rollout_after)
+        .or_else(|| context.desired.own_rollout_after());
+    let (Some(after), Some(vm)) = (after, machine.vm) else {
         return false;
     };
     let created = machine
         .user_data
         .map_or(vm.meta.created, |secret| secret.meta.created);
-    let image = machine.root_disk.and_then(|disk| disk.node_image.as_ref());
     let is_older = created.is_some_and(|created| created < after)
         || image.is_some_and(|name| baking::predates(name, Some(after), context.now));
     after <= context.now && is_older && !context.awaits_fresh_image
@@ -150,13 +168,16 @@ fn awaited_upgrade<'a>(context: &Context<'a>, pool: &Pool) -> Option<&'a String>
     let version = context.desired.awaited_version()?;
     let can_wait = |m: &MachineView<'_>| {
         context.outdated.get(&m.name).is_none_or(|cause| {
-            matches!(cause, Cause::Template | Cause::Requested)
+            matches!(cause, Cause::Template | Cause::Requested | Cause::OldImage)
                 && !is_expiring(context, m)
                 && !rotation::is_outdated(context, m)
         })
     };
     let mut machines = context.active_machines(&pool.name).into_iter();
-    (context.old_control_plane_version.is_none() && machines.all(can_wait)).then_some(version)
+    // Outside the window, only what cannot wait is outdated.
+    let is_open = context.desired.calendar().wait(context.now).is_none();
+    (is_open && context.old_control_plane_version.is_none() && machines.all(can_wait))
+        .then_some(version)
 }
 
 /// Returns the rollout state of a pool.
@@ -183,6 +204,12 @@ pub(super) fn target(context: &Context<'_>, pool: &Pool) -> Target {
         format!("waiting for the node image of {version}")
     } else if pool.role == Role::Worker && is_control_plane_outdated(context) {
         "waiting for the control-plane rollout".to_owned()
+    } else if let Some(&begun) = context.deferred.finishing.get(&pool.name) {
+        target.surge = begun.min(total.saturating_sub(target.replicas));
+        target.outdated = target.surge.min(outdated.len());
+        "finishing the replacements that began in the maintenance window".to_owned()
+    } else if let Some(member) = moving_member(context, pool).filter(|_| total == target.replicas) {
+        format!("waiting for {member} to move to another host")
     } else {
         target.outdated = outdated.len();
         choose_strategy(context, pool, first, &mut target)
@@ -200,6 +227,22 @@ pub(super) fn target(context: &Context<'_>, pool: &Pool) -> Target {
         context.outdated[&first.name].description()
     ));
     target
+}
+
+/// A surge machine could take the only host that an evicted member can go to. That member would stay
+/// down, and the rollout would wait for it.
+fn moving_member<'c>(context: &'c Context<'_>, pool: &Pool) -> Option<&'c str> {
+    context
+        .initialised_guest()
+        .filter(|_| pool.role == Role::ControlPlane && pool.replicas > 1)?;
+    let moves = |m: &&MachineView<'_>| {
+        let is_between_hosts = m.is_drained() && m.host().is_none() && m.lack_of_room().is_none();
+        (eviction::must_leave_host(context, m) || is_between_hosts)
+            && m.joined_before()
+            && m.removal_reason().is_none()
+            && !(m.adopted || m.host_is_dead || m.is_unmanaged() || m.is_held_by_user())
+    };
+    Some(&context.members(&pool.name).into_iter().find(moves)?.name)
 }
 
 /// Surges if an extra machine fits, and otherwise deletes first if the pool tolerates it. Updates
@@ -319,12 +362,13 @@ pub(crate) fn old_control_plane_version<'a>(context: &Context<'a>) -> Option<&'a
     lowest.filter(|version| parse_version(version) < parse_version(&context.desired.version))
 }
 
-/// Workers are rolled out after the control plane. Machines that only need to move do not count.
+/// Workers are rolled out after the control plane. Machines that only need to move, or that a user
+/// has singled out, do not count.
 pub(super) fn is_control_plane_outdated(context: &Context<'_>) -> bool {
     let machines = context.active_machines(names::CONTROL_PLANE_POOL);
     let mut causes = machines
         .iter()
         .filter_map(|m| context.outdated.get(&m.name));
-    causes.any(|cause| !matches!(cause, Cause::Displaced))
+    causes.any(|cause| !matches!(cause, Cause::Displaced | Cause::Replace))
         || context.old_control_plane_version.is_some()
 }

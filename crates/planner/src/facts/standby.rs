@@ -107,8 +107,10 @@ pub(crate) fn has_spare_room(context: &Context<'_>, pool: &Pool) -> bool {
 fn limits(context: &Context<'_>, pool: &Pool) -> Option<Limits> {
     let machines = context.active_machines(&pool.name);
     let started = machines.iter().filter(|m| !has_not_started(m));
+    let begun = context.deferred.finishing.get(&pool.name);
     let causes: Vec<_> = started
         .filter_map(|m| context.outdated.get(&m.name))
+        .take(begun.copied().unwrap_or(usize::MAX))
         .collect();
     if causes.is_empty() || !context.initialised {
         return None;
@@ -139,7 +141,9 @@ fn limits(context: &Context<'_>, pool: &Pool) -> Option<Limits> {
 /// created now would be outdated from the start.
 fn workers_are_next(context: &Context<'_>) -> bool {
     let machines = context.active_machines(names::CONTROL_PLANE_POOL);
-    let current = machines.iter().filter(|m| !context.is_outdated(m));
+    let current = machines
+        .iter()
+        .filter(|m| !context.is_outdated(m) && !context.is_deferred(m));
     count(current.count()) >= context.desired.control_plane_size()
         && !(machines.iter()).any(|m| m.is_unmanaged() || m.is_held_by_user())
         && rotation::keys_for(context, Role::Worker) == context.keys

@@ -3,9 +3,12 @@
 //! A plan only requests add-ons. A separate controller syncs them, so that no step waits for one.
 
 pub(crate) mod condition;
+pub(crate) mod guest_objects;
 pub(crate) mod inventory;
 pub(crate) mod manifest;
 pub(crate) mod readiness;
+mod refusal;
+pub(crate) mod sync;
 
 use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::labels::Role;
@@ -102,12 +105,8 @@ fn request(context: &Context<'_>) -> Option<Request> {
     context.initialised_guest()?;
     let (desired, (host, port)) = (context.desired, context.endpoint.as_ref()?);
     let addons = desired_addons(desired, context.observed);
-    // A restore brings back group bindings that have been removed since.
-    let mut flags = desired.control_plane.api_server.extra_args.keys();
-    let has_provider = desired.control_plane.oidc.is_some()
-        || flags.any(|flag| flag.starts_with("oidc-") || flag.starts_with("authentication-"));
-    let may_have_bindings = has_provider && !epoch(context).is_empty();
-    if addons.is_empty() && context.previous.addons.is_empty() && !may_have_bindings {
+    // A restore brings back add-ons that were removed, and a take-back loses their status.
+    if addons.is_empty() && context.previous.addons.is_empty() && epoch(context).is_empty() {
         return None;
     }
     let mut variables = Variables::from([

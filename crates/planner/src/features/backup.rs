@@ -11,7 +11,6 @@ mod health;
 mod history;
 pub(crate) mod pod;
 mod policy;
-pub(crate) mod schedule;
 mod storage;
 mod task;
 pub(crate) mod upgrade;

@@ -9,7 +9,7 @@ mod impact;
 mod state;
 
 use guestcluster_api::labels::Role;
-use guestcluster_api::{GuestClusterStatus, Reason, names};
+use guestcluster_api::{GuestClusterStatus, Reason, names, risky_args};
 use k8s_openapi::jiff::Timestamp;
 use serde::Serialize;
 
@@ -100,6 +100,11 @@ pub fn preview(change: &Change<'_>, now: Timestamp) -> Preview {
         .notes
         .extend(postponed.map(|after| format!("spec.rolloutAfter takes effect at {after}")));
     preview.notes.extend(images::warnings(change));
+    let running = change.current.filter(|_| change.status.initialised);
+    let old = running.map(|current| &*current.source.spec);
+    preview
+        .notes
+        .extend(risky_args::warnings(old, &desired.source.spec));
     let now = postponed.unwrap_or(now);
     let context = Context::new(&desired, &state.observed, &state.status, now);
     preview.notes.extend(notes(change, &context));
@@ -274,6 +279,12 @@ fn notes(change: &Change<'_>, context: &Context<'_>) -> Vec<String> {
             .then(|| format!("{}, which may change the steps", machine.state()))
     };
     general
+        .chain(
+            desired
+                .calendar()
+                .wait(context.now)
+                .filter(|_| !context.outdated.is_empty()),
+        )
         .chain(context.machines.values().filter_map(machine))
         .collect()
 }

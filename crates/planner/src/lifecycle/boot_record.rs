@@ -58,6 +58,13 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         {
             annotations.insert(labels::API_SERVER_VERSION, context.desired.version.clone());
         }
+        let certificates = context.desired.security.effective_kubelet_certificates();
+        if !secret.signed_kubelet
+            && certificates.is_some()
+            && context.matches_template(machine) == Some(true)
+        {
+            annotations.insert(labels::SIGNED_KUBELET, "true".to_owned());
+        }
         if !annotations.is_empty() {
             let name = names::user_data_secret(&machine.name);
             let object = VersionedRef::new(Kind::Secret, &name, &secret.meta);

@@ -1,4 +1,4 @@
-//! Evicts, remediates, replaces and scales down machines that have joined.
+//! Evicts, remediates, restarts, replaces and scales down machines that have joined.
 //!
 //! Invariants:
 //! 1. At most one control-plane machine is selected, and as many workers as their availability budget
@@ -25,6 +25,7 @@ mod live_migration;
 mod load_balancers;
 pub(crate) mod lost_address;
 mod remediation;
+mod restart;
 mod selection;
 mod sequence;
 mod traffic;
@@ -233,6 +234,12 @@ fn report_unreachable_hosts(context: &Context<'_>, plan: &mut PlanBuilder) {
 
 fn report_unmanaged(context: &Context<'_>, plan: &mut PlanBuilder) {
     for machine in context.machines.values().filter(|m| m.is_unmanaged()) {
+        if context.desired.asks_to_replace(&machine.name) {
+            plan.block(
+                Reason::Outdated,
+                format!("{} is not replaced while it is unmanaged", machine.name),
+            );
+        }
         plan.block_eviction(
             &machine.name,
             Reason::HandedOver,

@@ -47,8 +47,18 @@ pub(crate) fn addons(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     let machines = context.active_machines(names::CONTROL_PLANE_POOL);
     let upgraded = machines.iter().filter(is_upgraded).count();
     let is_complete = count(upgraded) == desired.control_plane_size();
-    if is_complete && upgraded == machines.len() && guest.addons != Some(desired.addons_revision())
-    {
+    let is_due = match &guest.addons {
+        Some(revision) if *revision == desired.addons_revision() => false,
+        // Only the repository changes. A machine that runs from it shows that it works, and may need
+        // its kube-proxy to become ready.
+        Some(revision) if revision.ends_with(&desired.version) => machines.iter().any(|m| {
+            m.node.is_some()
+                && context.matches_template(m) == Some(true)
+                && m.vm.is_some_and(|vm| vm.ready)
+        }),
+        _ => is_complete && upgraded == machines.len(),
+    };
+    if is_due {
         plan.push(Action::UpgradeAddons {
             version: desired.version.clone(),
         });
@@ -69,7 +79,7 @@ fn runs_version(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
 
 /// Returns what an upgrade waits for once no machine is outdated.
 pub(crate) fn outdated_addons(context: &Context<'_>) -> Option<String> {
-    if !context.outdated.is_empty() {
+    if !context.outdated.is_empty() || !context.deferred.machines.is_empty() {
         return None;
     }
     let mut conditions = context.previous.conditions.iter();

@@ -15,6 +15,11 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     };
     let mut pools = desired.pools.iter();
     if !pools.any(|pool| manifests::can_migrate(desired, pool)) {
+        // Machines of an earlier spec may still migrate.
+        let is_old = |machine| context.matches_template(machine) != Some(true);
+        if policies.is_empty() || context.machines.values().any(is_old) {
+            return Flow::Next;
+        }
         for (name, policy) in policies {
             let reason = "no pool is live-migratable";
             plan.delete(Kind::MigrationPolicy, name, &policy.meta, reason);

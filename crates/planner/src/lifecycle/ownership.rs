@@ -35,6 +35,17 @@ pub(super) fn release(context: &Context<'_>, plan: &mut PlanBuilder) {
 
 /// Admission compares the immutable fields on updates, which recreating the GuestCluster bypasses.
 fn take_back(context: &Context<'_>, plan: &mut PlanBuilder, predecessor: &Predecessor) {
+    if !predecessor.damaged.is_empty() {
+        let message = format!(
+            "Cannot take back the guest, because neither Secret {} has a readable annotation {}: \
+             correct it in one, or remove it from both to continue without what it recorded",
+            record::holders(&context.desired.identity.name).join(" nor "),
+            predecessor.damaged.join(", ")
+        );
+        plan.block_on_user(Reason::RecordDamaged, message);
+        plan.requeue_at(context.in_seconds(60), "damaged record");
+        return;
+    }
     let recorded = predecessor.immutable_spec.as_deref().unwrap_or_default();
     let mut recorded: BTreeMap<String, Value> = serde_json::from_str(recorded).unwrap_or_default();
     let current = immutable_values(

@@ -3,17 +3,19 @@
 //! Two Secrets hold the record in their annotations. Status refills a Secret that was replaced, and
 //! the newer Secret refills the status of a GuestCluster that takes the guest back.
 
+mod damage;
 mod inherited;
 
 use std::collections::BTreeMap;
 
 use guestcluster_api::restore::{RestorePhase, RestoreStatus};
 use guestcluster_api::updates::{ISSUER, immutable_values};
-use guestcluster_api::{GuestClusterStatus, labels, names};
+use guestcluster_api::{GuestCluster, GuestClusterStatus, labels, names};
 use serde_json::json;
 
 use super::{Flow, PlanBuilder};
 use crate::facts::Context;
+use crate::model::access::is_unaccepted;
 use crate::model::action::{Action, Kind, VersionedRef};
 use crate::model::desired::Desired;
 use crate::model::observed::{Observed, Predecessor, Secret};
@@ -30,26 +32,24 @@ pub fn holders(cluster: &str) -> [String; 2] {
 fn copies<'a>(
     desired: &Desired,
     observed: &'a Observed,
-) -> impl DoubleEndedIterator<Item = (&'a String, &'a Secret)> + use<'a> {
+) -> impl Iterator<Item = (&'a String, &'a Secret)> + use<'a> {
     let names = holders(&desired.identity.name).into_iter();
     names.filter_map(|name| observed.secrets.get_key_value(&name))
 }
 
-/// Earlier releases wrote no serial, and only to the CA Secret, so the first copy wins a tie.
-fn newest<'a>(copies: impl DoubleEndedIterator<Item = &'a Secret>) -> Option<&'a Secret> {
-    copies
-        .rev()
-        .max_by_key(|copy| Inherited::parse(copy.record.as_deref()).serial)
+fn stored(desired: &Desired, observed: &Observed) -> Secret {
+    damage::readable(copies(desired, observed).map(|(_, copy)| copy))
 }
 
 /// Describes a guest that was left behind, from those of its [`holders`] that exist.
 pub fn predecessor(uid: &str, holders: &[Secret]) -> Predecessor {
-    let copy = newest(holders.iter()).cloned().unwrap_or_default();
+    let copy = damage::readable(holders);
     Predecessor {
         uid: uid.to_owned(),
         immutable_spec: copy.immutable_spec,
         restore: copy.restore,
         record: copy.record,
+        damaged: damage::lost(holders),
     }
 }
 
@@ -67,6 +67,24 @@ pub fn from_backup(status: &GuestClusterStatus) -> String {
     json!(Inherited::sizes(status)).to_string()
 }
 
+/// Like [`from_backup`], with what the backup's spec in force says about its data.
+pub fn for_recreation(saved: &GuestCluster) -> String {
+    let sizes = saved.status.as_ref().map(from_backup);
+    let mut record = Inherited::parse(sizes.as_deref());
+    record.unencrypted = !saved.spec.encrypts_at_rest();
+    json!(record).to_string()
+}
+
+/// Returns whether the guest is being recreated from a backup that has no encryption key.
+pub(crate) fn is_unencrypted(context: &Context<'_>) -> bool {
+    Inherited::parse(
+        stored(context.desired, context.unfiltered)
+            .record
+            .as_deref(),
+    )
+    .unencrypted
+}
+
 /// The last `kubeconfigGeneration`, and how often it has changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Revocations {
@@ -75,20 +93,22 @@ pub(crate) struct Revocations {
 }
 
 impl Revocations {
+    fn parse(text: &str) -> Option<Self> {
+        let (generation, count) = text.split_once('/')?;
+        let count = count.parse().ok().filter(|count| *count > 0)?;
+        Some(Self {
+            count,
+            generation: generation.parse().ok()?,
+        })
+    }
+
     /// The count only grows, so the highest copy is the current one.
     pub(crate) fn of(desired: &Desired, observed: &Observed, status: &GuestClusterStatus) -> Self {
-        let parse = |text: &String| {
-            let (generation, count) = text.split_once('/')?;
-            Some(Self {
-                count: count.parse().ok()?,
-                generation: generation.parse().ok()?,
-            })
-        };
         let stored = copies(desired, observed).flat_map(|(_, copy)| &copy.revocations);
         let reported = status.credentials.iter().flat_map(|own| &own.revocations);
         stored
             .chain(reported)
-            .filter_map(parse)
+            .filter_map(|text| Self::parse(text))
             .max()
             .unwrap_or_default()
     }
@@ -113,9 +133,16 @@ pub(crate) fn history_uid(
     observed: &Observed,
     previous: &GuestClusterStatus,
 ) -> Option<String> {
-    let copy = newest(copies(desired, observed).map(|(_, copy)| copy));
-    copy.and_then(|copy| copy.history_uid.clone())
-        .or_else(|| previous.history_uid.clone())
+    let (stored, known) = (stored(desired, observed), &previous.history_uid);
+    // Copies with the same serial differ only if one was edited.
+    let is_confirmed = known.as_deref().is_some_and(damage::is_history_uid)
+        && copies(desired, observed).any(|(_, copy)| {
+            copy.history_uid == *known && damage::serial(copy) == damage::serial(&stored)
+        });
+    stored
+        .history_uid
+        .filter(|_| !is_confirmed)
+        .or_else(|| known.clone().filter(|uid| damage::is_history_uid(uid)))
 }
 
 #[derive(Clone, Default, PartialEq)]
@@ -163,7 +190,8 @@ impl Record {
         // Admission does not compare `spec.security` when a class is added.
         let is_unguarded =
             status.class.is_some() || desired.security.hardened || desired.issuer().is_some();
-        let may_differ = desired.identity.deleting || (is_unguarded && context.initialised);
+        let may_differ = desired.identity.deleting
+            || (is_unguarded && context.initialised && !is_unaccepted(status));
         let immutable = || {
             let mut values = immutable_values(&desired.source.spec, &desired.identity.namespace);
             values.retain(|path, value| *path != ISSUER || !value.is_null());
@@ -188,7 +216,7 @@ impl Record {
                 .after(desired.credentials.kubeconfig_generation)
                 .text(),
             history_uid: history_uid(desired, observed, status),
-            immutable_spec: may_differ
+            immutable_spec: (may_differ && !context.signals.lacks_settings)
                 .then(immutable)
                 .or_else(|| self.immutable_spec.clone()),
             inherited: self.inherited.next(context),
@@ -208,9 +236,10 @@ pub(crate) fn write(
     history_uid: Option<String>,
 ) -> Flow {
     let copies = || copies(context.desired, context.unfiltered);
-    let Some(stored) = newest(copies().map(|(_, copy)| copy)).map(Record::read) else {
+    if copies().next().is_none() {
         return Flow::Next;
-    };
+    }
+    let stored = Record::read(&stored(context.desired, context.unfiltered));
     let mut next = stored.next(context);
     next.history_uid = history_uid.or(next.history_uid);
     if next != stored || (next.inherited.serial == 0 && next != Record::default()) {
@@ -218,7 +247,12 @@ pub(crate) fn write(
     }
     // Without these, a take-back could start two control planes, or prune another guest's backups.
     let must_wait = next.restore != stored.restore || next.history_uid != stored.history_uid;
-    for (name, copy) in copies().filter(|(_, copy)| Record::read(copy) != next) {
+    let is_stale = |copy: &Secret| {
+        let readable = damage::readable([copy]);
+        // A write cannot remove an annotation, so damage counts only where there is a value to write.
+        readable.record != copy.record || Record::read(&readable) != next
+    };
+    for (name, copy) in copies().filter(|(_, copy)| is_stale(copy)) {
         let action = Action::Annotate {
             object: VersionedRef::new(Kind::Secret, name, &copy.meta),
             annotations: next.annotations(),

@@ -76,7 +76,18 @@ pub(crate) fn images(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     let mut blockers = context.creation_blockers.values();
     let is_baking = context.desired.image.is_baked()
         && blockers.any(|blocker| blocker.reason == Reason::ImagePending);
-    if !is_baking && !observed.disks.values().any(is_pending) {
+    // This plan may only just create the new image, and a user's PVC may be missing.
+    let lacks_source = || {
+        let mut pools = context.desired.pools.iter();
+        context.initialised
+            && !context.desired.image.is_baked()
+            && pools.any(|pool| context.images().obstacle(pool).is_some())
+    };
+    if !observed.stale_images.is_empty()
+        && !is_baking
+        && !lacks_source()
+        && !observed.disks.values().any(is_pending)
+    {
         delete_stale_images(context, plan);
     }
     Flow::Next

@@ -2,10 +2,11 @@
 
 use serde_json::{Value, json};
 
+use crate::model::default_images::FLANNEL;
 use crate::model::desired::Desired;
 use crate::model::digest::{RENDER, digest};
 
-pub(super) const IMAGE: &str = "ghcr.io/flannel-io/flannel:v0.27.4";
+pub(super) const IMAGE: &str = FLANNEL.current();
 const NAMESPACE: &str = "kube-flannel";
 const NAME: &str = "kube-flannel";
 
@@ -190,7 +191,10 @@ fn flanneld(desired: &Desired, (host, port): Endpoint<'_>) -> Value {
 }
 
 pub(crate) fn image(desired: &Desired) -> &str {
-    desired.flannel_image.as_deref().unwrap_or(IMAGE)
+    desired
+        .flannel_image
+        .as_deref()
+        .unwrap_or(FLANNEL.of(desired))
 }
 
 fn cni_config(desired: &Desired) -> Value {

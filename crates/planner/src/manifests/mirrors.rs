@@ -56,7 +56,7 @@ pub(crate) fn admit<'a>(desired: &Desired, observed: &'a Observed) -> Vec<Admiss
         .known()
         .filter(|_| desired.load_balancers.enabled);
     let admit = |service: &'a GuestService| {
-        let name = format!("{}-lb-{}", desired.identity.name, service.id.digest());
+        let name = mirror_name(desired, service);
         let live = observed.services.get_key_value(&name);
         let (is_new, mut kept) = (live.is_none(), None);
         if is_new && service.has_foreign_address {
@@ -107,6 +107,10 @@ pub(crate) fn admit<'a>(desired: &Desired, observed: &'a Observed) -> Vec<Admiss
     services.into_iter().flatten().filter_map(admit).collect()
 }
 
+fn mirror_name(desired: &Desired, service: &GuestService) -> String {
+    format!("{}-lb-{}", desired.identity.name, service.id.digest())
+}
+
 fn mark_fixed(mirror: &mut Object, address: &str) {
     let metadata = &mut mirror.body["metadata"];
     metadata["labels"][labels::FIXED_ADDRESS] = json!("true");
@@ -148,9 +152,57 @@ fn address_refusal(
     let has_it = |live: &Service| live.load_balancer.contains(address);
     let is_taken = !observed.services.get(mirror).is_some_and(has_it)
         && observed.services.values().any(has_it);
-    fixed_address::refusal(address, observed.infra.load_balancer_addresses.as_deref()).or_else(
-        || is_taken.then(|| format!("Another Service of this guest has the address {address}")),
-    )
+    fixed_address::refusal(address, observed.infra.load_balancer_addresses.as_deref()).or_else(|| {
+        (is_taken && is_exchanged(desired, observed, mirror, address) != Some(true)).then(|| {
+            format!("Another Service of this guest has the address {address}: give that one another spec.loadBalancerIP, or recreate it")
+        })
+    })
+}
+
+/// Returns whether the mirror must ask for an address that is still held. In a ring of Services that
+/// each want the next one's address, none can wait for the others.
+fn is_exchanged<'a>(
+    desired: &Desired,
+    observed: &'a Observed,
+    mirror: &str,
+    mut address: &'a String,
+) -> Option<bool> {
+    let (own, services) = (
+        observed.services.get(mirror)?,
+        observed.guest_services.known()?,
+    );
+    let ports = mirrors(observed).map(|(_, live)| port_count(live)).sum();
+    for _ in mirrors(observed) {
+        let Some((name, live)) = observed
+            .services
+            .iter()
+            .find(|(_, live)| live.load_balancer.contains(address))
+        else {
+            // The ring is open, so only a mirror that has nothing to lose goes on.
+            return Some(held_address(own).is_none());
+        };
+        if name == mirror {
+            return Some(true);
+        }
+        let holder = services
+            .iter()
+            .find(|service| mirror_name(desired, service) == *name)?;
+        address = fixed(desired, holder).filter(|next| *next != address)?;
+        let refusal =
+            fixed_address::refusal(address, observed.infra.load_balancer_addresses.as_deref());
+        let excess = desired
+            .settings
+            .load_balancers
+            .excess(holder, port_count(live), ports);
+        if refusal
+            .or(excess)
+            .or(obstacle(observed, holder, name))
+            .is_some()
+        {
+            break;
+        }
+    }
+    Some(false)
 }
 
 fn held_address(mirror: &Service) -> Option<&String> {

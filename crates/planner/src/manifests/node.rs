@@ -5,21 +5,23 @@ use std::collections::BTreeMap;
 use guestcluster_api::labels::Role;
 use guestcluster_api::spec::{self, KubeletCertificates, Oidc, Proxy};
 use guestcluster_bootstrap::{ApiServerOptions, KubeletOptions, NodeFile, Options};
+use sha2::{Digest, Sha256};
 
 use crate::model::desired::{Desired, Pool};
+use crate::model::digest::digest;
 
 /// Returns the options that follow from the spec. The caller adds files from Secrets and
 /// ConfigMaps, and the encryption key.
 pub fn bootstrap_options(desired: &Desired, pool: &Pool, endpoint_host: Option<&str>) -> Options {
     let node = pool.node.merged();
-    let inline = |file: &spec::NodeFile| Some(node_file(file, file.content.clone()?.into_bytes()));
+    let files = inline_files(desired, pool.role, &node.files, &node.pre_kubeadm_commands);
     let mirrors = node.registry_mirrors.into_iter();
     let proxy = node
         .proxy
         .map(|proxy| proxy_variables(desired, proxy, endpoint_host));
     Options {
         ssh_authorized_keys: node.ssh_authorized_keys,
-        files: node.files.iter().filter_map(inline).collect(),
+        files,
         pre_kubeadm_commands: node.pre_kubeadm_commands,
         post_kubeadm_commands: node.post_kubeadm_commands,
         registry_mirrors: mirrors
@@ -65,6 +67,24 @@ pub fn bootstrap_options(desired: &Desired, pool: &Pool, endpoint_host: Option<&
     }
 }
 
+fn inline_files(
+    desired: &Desired,
+    role: Role,
+    files: &[spec::NodeFile],
+    commands: &[String],
+) -> Vec<NodeFile> {
+    let inline = |file: &spec::NodeFile| Some(node_file(file, file.content.clone()?.into_bytes()));
+    let mut all: Vec<_> = files.iter().filter_map(inline).collect();
+    if role == Role::ControlPlane {
+        all.extend(super::mounts::patches(
+            &desired.control_plane,
+            files,
+            commands,
+        ));
+    }
+    all
+}
+
 /// Combines a file from the spec with its content.
 pub fn node_file(file: &spec::NodeFile, content: Vec<u8>) -> NodeFile {
     let default = default_mode(file.secret_key_ref.is_some());
@@ -73,6 +93,19 @@ pub fn node_file(file: &spec::NodeFile, content: Vec<u8>) -> NodeFile {
         file.permissions.as_deref().unwrap_or(default),
         content,
     )
+}
+
+/// Returns the digest of those `files` that the pool takes from Secrets and ConfigMaps, if it has any.
+pub fn files_digest(pool: &Pool, files: &[NodeFile]) -> Option<String> {
+    let mut sources = pool.node.merged().files;
+    sources.retain(|source| source.content.is_none());
+    let copies = files
+        .iter()
+        .filter(|file| sources.iter().any(|source| source.path == file.path));
+    let hashes: BTreeMap<_, _> = copies
+        .map(|file| (&file.path, Sha256::digest(&*file.content).to_vec()))
+        .collect();
+    (!hashes.is_empty()).then(|| digest(&serde_json::json!(hashes).to_string(), 8))
 }
 
 pub(super) const fn default_mode(is_secret: bool) -> &'static str {

@@ -5,20 +5,30 @@ pub(crate) mod policy_engine;
 
 use std::collections::BTreeSet;
 
+use guestcluster_api::spec::GroupBinding;
 use serde_json::{Value, json};
 
+use crate::model::access::{BINDING_PREFIX, Grants, grant};
 use crate::model::desired::Desired;
+
+/// Returns the group as the API server names it.
+fn group(desired: &Desired, binding: &GroupBinding) -> String {
+    let oidc = desired.control_plane.oidc.as_ref();
+    let prefix = oidc.and_then(|oidc| oidc.groups_prefix.as_deref());
+    format!("{}{}", prefix.unwrap_or_default(), binding.group)
+}
+
+/// Returns what [`group_bindings`] grant.
+pub(crate) fn grants(desired: &Desired) -> Grants {
+    let bindings = desired.security.group_bindings.iter();
+    bindings
+        .map(|own| grant(&own.cluster_role, &group(desired, own)))
+        .collect()
+}
 
 /// Renders one ClusterRoleBinding for each role, because its `roleRef` is immutable.
 pub(crate) fn group_bindings(desired: &Desired) -> Vec<Value> {
-    let (oidc, bindings) = (
-        &desired.control_plane.oidc,
-        &desired.security.group_bindings,
-    );
-    let prefix = oidc
-        .as_ref()
-        .and_then(|oidc| oidc.groups_prefix.as_deref())
-        .unwrap_or_default();
+    let bindings = &desired.security.group_bindings;
     let roles: BTreeSet<_> = bindings
         .iter()
         .map(|binding| &binding.cluster_role)
@@ -27,10 +37,9 @@ pub(crate) fn group_bindings(desired: &Desired) -> Vec<Value> {
         let own = bindings
             .iter()
             .filter(|binding| binding.cluster_role == *role);
-        let subjects =
-            own.map(|own| json!({ "kind": "Group", "name": format!("{prefix}{}", own.group) }));
+        let subjects = own.map(|own| json!({ "kind": "Group", "name": group(desired, own) }));
         binding(
-            &format!("guestcluster:groups:{role}"),
+            &format!("{BINDING_PREFIX}{role}"),
             role,
             &subjects.collect(),
         )

@@ -41,6 +41,8 @@ pub struct Plan {
     pub requeue: Requeue,
     /// The add-ons to keep in sync. `None` stops syncing, and prunes nothing.
     pub addons: Option<Request>,
+    /// A rollout is under way, which brings the operator's default images.
+    pub updates_default_images: bool,
     /// Target size of each pool. Empty if planning stopped earlier.
     pub sizes: BTreeMap<String, u32>,
     /// Machines being permanently removed. `None` if planning stopped earlier.

@@ -315,14 +315,15 @@ pub(crate) fn name(version: &str, now: Timestamp) -> String {
     )
 }
 
+pub(crate) fn baked_at(name: &str) -> Option<Timestamp> {
+    Timestamp::from_second(name.rsplit('-').next()?.parse().ok()?).ok()
+}
+
 /// Returns whether the image of this name is too old for a `rolloutAfter` that has passed.
 pub(crate) fn predates(name: &str, rollout_after: Option<Timestamp>, now: Timestamp) -> bool {
-    let time = name
-        .rsplit('-')
-        .next()
-        .and_then(|seconds| seconds.parse::<i64>().ok());
-    time.zip(rollout_after)
-        .is_some_and(|(time, after)| after <= now && time < after.as_second())
+    baked_at(name)
+        .zip(rollout_after)
+        .is_some_and(|(time, after)| after <= now && time.as_second() < after.as_second())
 }
 
 /// Identifies the volumes between which CDI clones quickly.

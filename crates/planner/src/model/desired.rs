@@ -2,6 +2,7 @@
 
 mod in_force;
 mod pool;
+mod requests;
 mod reservations;
 mod validation;
 
@@ -21,6 +22,7 @@ use super::autoscaling::Images;
 use super::backup::proxy::BackupProxy;
 use super::baking::{self, BakeSettings};
 use super::cidr::Cidr;
+use super::default_images::DefaultImages;
 use super::gateway::Gateway;
 use super::load_balancers::limits::Limits;
 use super::volumes::CsiSettings;
@@ -53,6 +55,8 @@ pub struct Settings {
     pub etcd_repository: String,
     /// Images and StorageClasses of the CSI driver.
     pub csi: CsiSettings,
+    /// The default images that a guest gets with its next rollout.
+    pub default_images: DefaultImages,
     /// What guests may ask of the infrastructure's load balancer.
     pub load_balancers: Limits,
     /// The proxy of backup and restore Pods.
@@ -190,6 +194,12 @@ fn control_plane(spec: &GuestClusterSpec) -> ControlPlane {
     }
 }
 
+fn security(cluster: &GuestCluster) -> guestcluster_api::spec::Security {
+    let mut security = cluster.spec.security.clone();
+    security.group_bindings = super::access::group_bindings(cluster);
+    security
+}
+
 fn version_in_force(cluster: &GuestCluster) -> &String {
     baking::in_force(cluster).map_or(&cluster.spec.version, |image| &image.version)
 }
@@ -263,7 +273,7 @@ impl Desired {
             topology: spec.topology,
             profile: spec.profile,
             control_plane: control_plane(spec),
-            security: spec.security.clone(),
+            security: security(cluster),
             pools,
             network: spec.network.clone(),
             pod_range,

@@ -24,6 +24,8 @@ pub enum DisruptionReason {
     Displaced,
     /// Its pool is scaling down.
     Surplus,
+    /// A user asked for its restart. It keeps its disks.
+    Restart,
 }
 
 impl DisruptionReason {
@@ -36,15 +38,15 @@ impl DisruptionReason {
         Self::Surplus,
     ];
 
-    /// Returns whether the machine only moves, keeping its disks.
+    /// Returns whether the machine only moves or restarts, keeping its disks.
     pub const fn is_temporary(self) -> bool {
-        matches!(self, Self::Evicted | Self::CoLocated)
+        matches!(self, Self::Evicted | Self::CoLocated | Self::Restart)
     }
 
     /// Returns the value used in status.
     pub const fn as_str(self) -> &'static str {
         guestcluster_api::variant_name! { self =>
-            Evicted CoLocated Lost Unhealthy Outdated Displaced Surplus
+            Evicted CoLocated Lost Unhealthy Outdated Displaced Surplus Restart
         }
     }
 
@@ -64,6 +66,7 @@ impl DisruptionReason {
             Self::Unhealthy => Reason::Unhealthy,
             Self::Outdated => Reason::Outdated,
             Self::Surplus => Reason::Surplus,
+            Self::Restart => Reason::Restarting,
         }
     }
 
@@ -77,6 +80,7 @@ impl DisruptionReason {
             Self::Evicted => "Evicting",
             Self::CoLocated => "Moving",
             Self::Surplus => "Removing",
+            Self::Restart => "Restarting",
             Self::Lost | Self::Unhealthy | Self::Outdated | Self::Displaced => "Replacing",
         };
         format!("{verb} {machine} ({cause})")
@@ -92,6 +96,7 @@ impl DisruptionReason {
             Self::Outdated => "outdated",
             Self::Displaced => "adopted machines cannot move or restart",
             Self::Surplus => "scale-down",
+            Self::Restart => "requested",
         }
     }
 }

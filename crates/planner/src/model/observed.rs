@@ -116,6 +116,8 @@ pub struct Observed {
     pub component_failure: Option<String>,
     /// Why user-data cannot be rendered, by pool.
     pub user_data_errors: BTreeMap<String, String>,
+    /// The digest of the files that a new machine would get from Secrets and ConfigMaps, by pool.
+    pub files_digests: BTreeMap<String, String>,
     /// Machines with retained disks, from earlier clusters of the same name.
     pub retained: BTreeSet<String>,
     /// Other clusters of the namespace use one of the golden images. They delete the rest as stale.
@@ -242,6 +244,8 @@ pub struct Predecessor {
     pub immutable_spec: Option<String>,
     /// The value of the `guestcluster.dev/record` annotation.
     pub record: Option<String>,
+    /// The annotations of its record that are readable in no copy.
+    pub damaged: Vec<&'static str>,
     /// Its last restore that changed machines.
     pub restore: Option<Box<RestoreStatus>>,
 }
@@ -349,6 +353,8 @@ pub struct Secret {
     pub networks: NicRecord,
     /// In the lasting record: the copy of `status.restore`.
     pub restore: Option<Box<RestoreStatus>>,
+    /// That annotation is set, but cannot be parsed.
+    pub has_damaged_restore: bool,
     /// In the lasting record: the immutable spec fields as JSON.
     pub immutable_spec: Option<String>,
     /// In the lasting record: `status.historyUID`.
@@ -357,8 +363,12 @@ pub struct Secret {
     pub restore_id: Option<u32>,
     /// On user-data: the host label, as `key=value`, that the machine needs.
     pub failure_domain: Option<String>,
+    /// User-data: the value of `guestcluster.dev/files-digest`.
+    pub files_digest: Option<String>,
     /// User-data: the value of `guestcluster.dev/boot-address`.
     pub boot_address: Option<String>,
+    /// On user-data: the kubelet requests its serving certificate.
+    pub signed_kubelet: bool,
     /// On the kubeconfig: the group in its certificate.
     pub admin_group: Option<String>,
     /// In the lasting record: the value of the `guestcluster.dev/revocations` annotation.

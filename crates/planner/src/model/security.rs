@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use guestcluster_pki::RequestedIdentity;
 use k8s_openapi::api::core::v1::ConfigMap;
+use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
 /// Name of the add-on with `spec.security.groupBindings`.
@@ -13,7 +14,8 @@ pub const GROUP_BINDINGS: &str = "builtin.group-bindings";
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct SecurityState {
-    /// The requests for kubelet serving certificates that are pending or approved.
+    /// The requests for kubelet serving certificates that are pending or approved, and each machine's
+    /// latest denied one.
     pub requests: Option<Vec<CertificateRequest>>,
     /// Why they cannot be listed.
     pub requests_error: Option<String>,
@@ -41,6 +43,10 @@ pub struct CertificateRequest {
     pub identity: Option<RequestedIdentity>,
     /// It has been approved.
     pub approved: bool,
+    /// Why it was denied, or could not be signed.
+    pub denial: Option<String>,
+    /// When it was made.
+    pub created: Option<Timestamp>,
 }
 
 /// A write for `spec.security`.

@@ -9,6 +9,7 @@ use guestcluster_api::spec::GuestStorageClass;
 use serde_json::Value;
 
 use super::action::Kind;
+use super::default_images;
 use super::desired::Desired;
 use super::observed::{Disk, Meta, Observed};
 use super::version::{minor_release, parse_version};
@@ -41,27 +42,51 @@ pub struct CsiSettings {
     pub snapshotter_image: String,
     /// Image of the snapshot controller.
     pub snapshot_controller_image: String,
+    /// Images that the administrator has set. They apply at once even if they are the defaults.
+    pub explicit_images: BTreeSet<String>,
     /// Pull policy of these images.
     pub pull_policy: String,
 }
 
 impl Default for CsiSettings {
     fn default() -> Self {
-        let sidecar = |image: &str| format!("registry.k8s.io/sig-storage/{image}");
         Self {
             allowed_classes: BTreeSet::new(),
             allow_default_class: true,
-            // The driver has no releases.
-            driver_image: "quay.io/kubevirt/kubevirt-csi-driver:latest".to_owned(),
-            // The versions that Kubernetes v1.36 tests with.
-            provisioner_image: sidecar("csi-provisioner:v6.1.1"),
-            attacher_image: sidecar("csi-attacher:v4.11.0"),
-            resizer_image: sidecar("csi-resizer:v2.1.0"),
-            registrar_image: sidecar("csi-node-driver-registrar:v2.16.0"),
-            snapshotter_image: sidecar("csi-snapshotter:v8.6.0"),
-            snapshot_controller_image: sidecar("snapshot-controller:v8.6.0"),
+            driver_image: default_images::DRIVER.current().to_owned(),
+            provisioner_image: default_images::PROVISIONER.current().to_owned(),
+            attacher_image: default_images::ATTACHER.current().to_owned(),
+            resizer_image: default_images::RESIZER.current().to_owned(),
+            registrar_image: default_images::REGISTRAR.current().to_owned(),
+            snapshotter_image: default_images::SNAPSHOTTER.current().to_owned(),
+            snapshot_controller_image: default_images::SNAPSHOT_CONTROLLER.current().to_owned(),
+            explicit_images: BTreeSet::new(),
             pull_policy: "IfNotPresent".to_owned(),
         }
+    }
+}
+
+impl Desired {
+    /// Returns the CSI settings with this guest's default images.
+    pub(crate) fn csi(&self) -> CsiSettings {
+        let mut csi = self.settings.csi.clone();
+        for (component, image) in [
+            (default_images::DRIVER, &mut csi.driver_image),
+            (default_images::PROVISIONER, &mut csi.provisioner_image),
+            (default_images::ATTACHER, &mut csi.attacher_image),
+            (default_images::RESIZER, &mut csi.resizer_image),
+            (default_images::REGISTRAR, &mut csi.registrar_image),
+            (default_images::SNAPSHOTTER, &mut csi.snapshotter_image),
+            (
+                default_images::SNAPSHOT_CONTROLLER,
+                &mut csi.snapshot_controller_image,
+            ),
+        ] {
+            if image == component.current() && !csi.explicit_images.contains(image) {
+                component.of(self).clone_into(image);
+            }
+        }
+        csi
     }
 }
 

@@ -21,6 +21,8 @@ pub fn guest_status(
     let before = cluster
         .class()
         .and_then(|class| class.effective_spec.as_ref());
+    let images_after = |class: Option<&AppliedClass>| class?.images_after.clone();
+    let is_refreshed = images_after(class.as_ref()) > images_after(cluster.class());
     if let (None, Some(rejection)) = (
         effective,
         class.as_ref().and_then(|class| class.rejection.as_ref()),
@@ -38,7 +40,7 @@ pub fn guest_status(
         {
             condition.reason.clone_from(&rejection.reason);
         }
-    } else if before.is_some() && before != effective {
+    } else if before.is_some() && (before != effective || is_refreshed) {
         // A new revision leaves the generation as it is, so nothing else marks the status as stale.
         for condition in status
             .conditions

@@ -6,6 +6,7 @@ mod devices;
 mod guest;
 mod infrastructure;
 mod lifecycle;
+mod nodes;
 mod storage;
 mod summary;
 
@@ -32,7 +33,7 @@ pub(crate) use storage::sharing as disks_sharing_storage;
 
 /// Conditions that appear once their feature is used, and then stay. `BackupHealthy` is not one:
 /// a guest without backups is worth a line, and released plugins read it.
-const OPTIONAL: [ConditionType; 8] = [
+const OPTIONAL: [ConditionType; 9] = [
     ConditionType::MtuVerified,
     ConditionType::VolumesReady,
     ConditionType::LoadBalancersReady,
@@ -41,6 +42,7 @@ const OPTIONAL: [ConditionType; 8] = [
     ConditionType::AutoscalerReady,
     ConditionType::NetworkPoliciesEnforced,
     ConditionType::NodeImageAvailable,
+    ConditionType::NodesHealthy,
 ];
 
 fn is_omitted(type_: ConditionType, previous: &[Condition]) -> bool {
@@ -82,6 +84,7 @@ pub(super) fn conditions(
         autoscaling::is_enabled(facts.desired),
         features::security::condition::is_in_use(facts),
         features::baking::condition::is_in_use(facts, has_image),
+        verdicts[&ConditionType::NodesHealthy].0 == Status::False,
     ];
     for (type_, in_use) in OPTIONAL.into_iter().zip(in_use) {
         if !in_use && is_omitted(type_, previous) {
@@ -232,6 +235,7 @@ fn evaluate(type_: ConditionType, facts: &Facts<'_>) -> Option<Verdict> {
         ConditionType::ControlPlaneAvailable => guest::control_plane(facts),
         ConditionType::EtcdHealthy => etcd::condition::healthy(facts),
         ConditionType::WorkersAvailable => guest::workers(facts),
+        ConditionType::NodesHealthy => nodes::healthy(facts),
         ConditionType::MtuVerified => mtu::condition::verified(facts),
         ConditionType::InSync => drift::condition::in_sync(facts),
         ConditionType::UpToDate => lifecycle::up_to_date(facts),

@@ -105,7 +105,8 @@ fn restarted_worker_is_ready_once_its_new_kubelet_has_reported() {
     assert_eq!(unreported.dry_run().1.workers[0].ready, 1);
 
     until(&mut world, |world| world.usable_workers() == 1);
-    assert_eq!(world.status().workers[0].ready, 1);
+    // The guest is probed every five seconds meanwhile.
+    assert!(world.run_until(3, |world, _| world.status().workers[0].ready == 1));
 }
 
 /// The first worker has moved, and never becomes ready again.

@@ -228,6 +228,45 @@ fn passes_over_hibernated_guests() {
     fleet.after(1, Updating, "21221");
 }
 
+#[test]
+fn own_window_is_neither_failure_nor_blocker() {
+    let mut fleet = Fleet::new(&json!({ "canary": { "soakSeconds": 0 } }));
+    let close = |fleet: &mut Fleet, index: usize| {
+        fleet.set(&[index], &["Ready"]);
+        fleet.guests[index].status.as_mut().unwrap().conditions[1].reason = "AwaitingWindow".into();
+    };
+    fleet.guests[0].spec.maintenance.frozen_until =
+        from_value(json!("2035-01-02T00:00:00Z")).unwrap();
+    fleet.after(0, Updating, "12111");
+    // A canary holds the others up, and then gets its whole deadline.
+    close(&mut fleet, 1);
+    fleet.after(1, WaitingForWindow, "12111");
+    let before = fleet.rollout.clone();
+    fleet.after(120, WaitingForWindow, "12111");
+    assert_eq!(fleet.rollout, before);
+    fleet.set(&[1], &["Ready"]);
+    fleet.after(1, Updating, "12111");
+    fleet.after(59, Updating, "12111");
+    fleet.after(1, Halted, "12111");
+    close(&mut fleet, 1);
+    fleet.after(1, Halted, "12111");
+    fleet.set(&[1], HEALTHY);
+    fleet.after(0, Updating, "12221");
+    close(&mut fleet, 2);
+    close(&mut fleet, 3);
+    fleet.after(120, Updating, "12222");
+    fleet.set(&[4], HEALTHY);
+    fleet.after(0, Soaking, "12222");
+    assert_contains(
+        &fleet.after(1, WaitingForWindow, "12222"),
+        "tenant-a/a: The guest is frozen",
+    );
+    fleet.after(24 * 60, Updating, "22222");
+    fleet.set(&[0], HEALTHY);
+    fleet.after(0, Soaking, "22222");
+    fleet.after(1, WaitingForWindow, "22222");
+}
+
 fn hibernate(guest: &mut GuestCluster) {
     guest.spec.hibernated = true;
     let conditions = &mut guest.status.as_mut().unwrap().conditions;

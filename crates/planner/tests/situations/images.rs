@@ -140,3 +140,22 @@ fn a_host_local_image_is_copied() {
         );
     }
 }
+
+#[test]
+fn old_image_stays_until_the_new_one_is_imported() {
+    let images = |world: &guestcluster_testkit::World| {
+        world
+            .object_names()
+            .iter()
+            .filter(|name| name.contains("guest-image-"))
+            .count()
+    };
+    let mut world = super::settled(super::cluster("prod").build()).with_controllers();
+    world.set(guestcluster_testkit::Fault::ImageBroken, true);
+    world.edit(|cluster| cluster.spec.image.registry = Some("example.com/node:2".to_owned()));
+    world.run_until(20, |_, _| false);
+    assert_eq!(images(&world), 2);
+    world.clear_faults();
+    assert!(world.run_until_settled(super::MAX_TICKS));
+    assert_eq!(images(&world), 1);
+}

@@ -59,7 +59,8 @@ fn policy_follows_spec() {
         spec.control_plane.machine.root_disk.access_mode = None;
         spec.workers[0].machine.root_disk.access_mode = None;
     });
-    assert!(world.dry_run().0.actions.iter().any(is_deleted));
+    assert!(!world.dry_run().0.actions.iter().any(is_deleted));
+    until_planned(&mut world, is_deleted);
 }
 
 #[test]

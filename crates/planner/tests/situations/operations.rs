@@ -20,7 +20,7 @@ const MACHINES: [&str; 4] = [
 ];
 
 /// Lets the guest settle after each step.
-fn play(world: &mut World, steps: &[Step]) {
+pub(super) fn play(world: &mut World, steps: &[Step]) {
     for step in steps {
         world.step(*step);
         settle(world);

@@ -1,6 +1,8 @@
 //! Restores from a backup or a surviving member.
 
+mod encryption;
 mod first_machine;
+mod old_members;
 mod setbacks;
 mod volumes;
 

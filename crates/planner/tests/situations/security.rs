@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use guestcluster_api::names;
 use guestcluster_api::spec::{KubeletCertificates, Rotation, RotationStep};
 use guestcluster_planner::desired::Settings;
 use guestcluster_planner::security::SecurityAction;
@@ -98,4 +99,18 @@ fn policy_engine_fails_closed_with_any_image() {
     let desired = Desired::parse(&cluster.build(), &Settings::default()).unwrap();
     let addons = guestcluster_planner::addons::built_in(&desired, &Observed::default());
     assert!(format!("{addons:?}").contains("--fail-open=false"));
+}
+
+#[test]
+fn kubelets_of_an_earlier_release_are_answered_until_they_are_replaced() {
+    let mut world = guest();
+    for machine in world.running() {
+        let secret = world.secret_mut(&names::user_data_secret(&machine));
+        secret.unwrap().signed_kubelet = false;
+    }
+    settle(&mut world);
+    world.edit(|cluster| cluster.spec.security.kubelet_certificates = None);
+    assert!(world.observe().security.requests.is_some());
+    settle(&mut world);
+    assert!(world.observe().security.requests.is_none());
 }

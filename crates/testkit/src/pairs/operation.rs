@@ -1,9 +1,10 @@
 //! The operations that the pair simulation crosses.
 
+use guestcluster_api::labels::Role::{ControlPlane, Worker};
 use guestcluster_api::operations::Activity;
 use guestcluster_api::spec::RotationStep;
 
-use crate::{Fault, ReconcileFault, RestoreKind, Step};
+use crate::{Fault, Feature, ReconcileFault, RestoreKind, Step};
 
 macro_rules! operations {
     ($(#[doc = $doc:literal] $name:ident: $start:expr, undo $undo:expr;)+) => {
@@ -17,18 +18,26 @@ macro_rules! operations {
 
             /// Returns the steps that start it.
             pub const fn start(self) -> &'static [Step] {
-                match self { $(Self::$name => &$start,)+ }
+                match self { $(Self::$name => const { &$start },)+ }
             }
 
             /// Returns the steps that cancel, revert or end it.
             pub const fn undo(self) -> &'static [Step] {
-                match self { $(Self::$name => &$undo,)+ }
+                match self { $(Self::$name => const { &$undo },)+ }
             }
         }
     };
 }
 
 const RECONCILE: Step = Step::Reconcile(ReconcileFault::None);
+
+const fn on(feature: Feature) -> Step {
+    Step::Switch(feature, true)
+}
+
+const fn off(feature: Feature) -> Step {
+    Step::Switch(feature, false)
+}
 
 operations! {
     /// The guest is paused.
@@ -42,19 +51,41 @@ operations! {
     /// A pool goes while another comes.
     RenamePool: [Step::RenamePool(true)], undo [Step::RenamePool(false)];
     /// Workers are deleted before they are replaced, two at a time.
-    DeleteFirst: [Step::ReplaceWorkers(0, 2)], undo [];
+    DeleteFirst: [on(Feature::SmallWorkers)], undo [off(Feature::SmallWorkers)];
     /// Kubernetes is upgraded.
     Upgrade: [Step::Upgrade(4)], undo [];
     /// The machines move to an image that the operator bakes.
-    Bake: [Step::RemoveImage], undo [];
+    Bake: [Step::RemoveImage], undo [on(Feature::OwnImage)];
     /// Kubelets get certificates of the guest's CA.
-    VerifyKubelets: [Step::VerifyKubelets], undo [];
+    VerifyKubelets: [Step::VerifyKubelets], undo [off(Feature::KubeletCertificates)];
+    /// The guest gets an add-on and a group binding.
+    Addons: [on(Feature::Addons)], undo [off(Feature::Addons)];
+    /// It is isolated, and exposes a LoadBalancer Service.
+    Expose:
+        [on(Feature::Isolation), on(Feature::Service)],
+        undo [off(Feature::Isolation), off(Feature::Service)];
+    /// It gets a backup and then a second one, which displaces the first.
+    Backups:
+        [on(Feature::Backups), RECONCILE, Step::Advance(5), on(Feature::NewBackupKey)],
+        undo [off(Feature::Backups)];
+    /// A worker is replaced on request.
+    Replace: [Step::Replace(Worker, true)], undo [Step::Replace(Worker, false)];
+    /// A worker and a control-plane machine are restarted on request.
+    Restart:
+        [Step::Restart(Worker, true), Step::Restart(ControlPlane, true)],
+        undo [Step::Restart(Worker, false), Step::Restart(ControlPlane, false)];
+    /// The maintenance window closes.
+    CloseWindow: [Step::CloseWindow(true)], undo [Step::CloseWindow(false)];
+    /// A revision of its class is rolled out, to another guest first.
+    FleetRollout: [on(Feature::ClassLabel)], undo [off(Feature::ClassLabel)];
     /// A worker hangs, and is remediated.
     Hang: [Step::Freeze(usize::MAX)], undo [];
     /// The host of most machines is drained.
     Drain: [Step::StartMaintenance(0, 1)], undo [Step::EndMaintenance(0)];
     /// The kubeconfigs are revoked.
     Revoke: [Step::Revoke], undo [];
+    /// A group of the backup loses its role.
+    RemoveGroup: [Step::BindGroup(false)], undo [Step::BindGroup(true)];
     /// The CAs and keys are rotated to the end.
     Rotate: [Step::Rotate(Some(RotationStep::Drop))], undo [Step::Rotate(None)];
     /// The backup is restored with its volumes.
@@ -102,7 +133,10 @@ impl Operation {
             self,
             Self::Pause
                 | Self::Hibernate
+                | Self::Addons
+                | Self::Expose
                 | Self::Drain
+                | Self::CloseWindow
                 | Self::RefusedRestore
                 | Self::ReplaceCa
                 | Self::OverQuota
@@ -123,7 +157,7 @@ impl Operation {
             | Self::VerifyKubelets
             | Self::Rotate
             | Self::DeleteFirst => super::WORKERS.len(),
-            Self::ScaleDown | Self::Hang | Self::RenamePool => 1,
+            Self::ScaleDown | Self::Hang | Self::RenamePool | Self::Replace => 1,
             _ => 0,
         }
     }
@@ -143,22 +177,21 @@ pub const fn covering(activity: Activity) -> Option<Result<Operation, &'static s
         Activity::Baking => Operation::Bake,
         Activity::Approval => Operation::VerifyKubelets,
         Activity::Rollout => Operation::Upgrade,
+        Activity::Replacement => Operation::Replace,
+        Activity::Restart => Operation::Restart,
         Activity::Remediation => Operation::Hang,
         Activity::Autoscaling | Activity::Autoscaler => Operation::Autoscale,
         Activity::Rotation => Operation::Rotate,
-        Activity::Backup | Activity::Retention | Activity::AddonSync => {
-            return Some(Err("has a controller of its own: e2e sequences"));
-        }
-        Activity::FleetRollout => return Some(Err("needs several guests: e2e platform")),
+        Activity::Backup | Activity::Retention => Operation::Backups,
+        Activity::AddonSync => Operation::Addons,
+        Activity::Isolation | Activity::LoadBalancers | Activity::Pruning => Operation::Expose,
+        Activity::FleetRollout => Operation::FleetRollout,
         Activity::ForcedDrain => {
             return Some(Err(
                 "needs a HostMaintenance's clock: the tests of maintenance",
             ));
         }
         Activity::Defragmentation => return Some(Err("needs a database: e2e safety")),
-        Activity::Isolation | Activity::LoadBalancers | Activity::Pruning => {
-            return Some(Err("needs traffic and attachments: e2e services"));
-        }
         Activity::DriftRepair => return Some(Err("needs whole objects: the situations of drift")),
         _ => return None,
     }))

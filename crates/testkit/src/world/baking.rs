@@ -29,6 +29,8 @@ pub(super) struct Bakes {
     claims: BTreeMap<String, String>,
     /// The images whose PVC a builder has finished.
     finished: BTreeSet<String>,
+    /// The images whose machines fail their bootstrap.
+    broken: BTreeSet<String>,
     /// The source of each disk that clones an image directly.
     clones: BTreeMap<String, String>,
     /// How many PVCs the namespace may have.
@@ -209,6 +211,11 @@ impl World {
                     .violate("a disk is cloned from an image that is not baked");
             }
         }
+        if self.bakes.broken.contains(image?) {
+            self.commands
+                .failing
+                .extend(disk.name.strip_suffix("-root").map(str::to_owned));
+        }
         let (version, _) = image?.strip_prefix("guest-image-")?.rsplit_once('-')?;
         Some(version.replace('-', "."))
     }
@@ -282,6 +289,7 @@ impl World {
 
     fn run_builders(&mut self) {
         let fails = self.has(Fault::MirrorDown);
+        let breaks = self.has(Fault::BadPackage);
         let result = if fails {
             "bootstrap failed: downloading https://mirror.example.com: refused"
         } else {
@@ -290,6 +298,7 @@ impl World {
         for (name, (_, builder)) in &mut self.bakes.images {
             if builder.vmi.is_some() && builder.console.is_empty() {
                 self.bakes.finished.extend((!fails).then(|| name.clone()));
+                self.bakes.broken.extend(breaks.then(|| name.clone()));
                 builder.console = ["contains os=Debian", result]
                     .map(|line| format!("guestcluster: {line}"))
                     .into();

@@ -148,7 +148,8 @@ impl World {
     fn init_sans(&self, name: &str) -> BTreeSet<String> {
         let config = self.objects.user_data.get(&names::user_data_secret(name));
         let host = config.map(|config| config.endpoint.0.clone());
-        let spec = self.cluster.as_ref().map(|cluster| &cluster.spec);
+        let cluster = self.in_force();
+        let spec = cluster.as_ref().map(|cluster| &cluster.spec);
         let sans = spec.map(|spec| &spec.control_plane.endpoint.cert_sans);
         sans.into_iter().flatten().cloned().chain(host).collect()
     }
@@ -156,9 +157,11 @@ impl World {
     fn enter_epoch(&mut self, name: &str) {
         let epoch = self.guest.epoch;
         let names = self.guest.sans.clone();
+        let expires = self.now + self.certificate_life();
         if let Some(machine) = self.machines.get_mut(name) {
             machine.epoch = epoch;
             machine.sans = names;
+            machine.expires = machine.expires.min(expires);
         }
     }
 

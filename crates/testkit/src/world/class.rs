@@ -3,23 +3,30 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use guestcluster_api::class::AppliedClass;
 use guestcluster_api::{GuestCluster, GuestClusterClass, labels};
+use guestcluster_planner::class::rollout::{releases, with_refresh};
 use guestcluster_planner::class::{Admission, admit, guest_status};
+use guestcluster_planner::credentials::only_revokes;
 use guestcluster_planner::desired::put_in_force;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::jiff::Timestamp;
 use serde_json::{from_value, json};
 
 use super::World;
 
-const CLASS: &str = "standard";
+pub(super) const CLASS: &str = "standard";
 /// Everything that steps edit.
-const OVERRIDES: [&str; 12] = [
+const OVERRIDES: [&str; 15] = [
     "addons",
+    "backup",
+    "loadBalancers",
     "capacityPolicy",
     "security",
     "controlPlane",
     "credentials",
     "hibernated",
+    "maintenance",
     "network",
     "node",
     "volumes",
@@ -70,7 +77,7 @@ impl World {
         }
     }
 
-    /// Updates `status.class`. Returns whether the guest has a spec to run.
+    /// Updates `status.class`. Returns whether the reconcile goes on.
     pub(super) fn admit(&mut self) -> bool {
         let Some((class, cluster)) = self
             .class
@@ -82,19 +89,10 @@ impl World {
         if cluster.metadata.deletion_timestamp.is_some() && !cluster.spec.deletion.protected {
             return true;
         }
-        let namespace = ObjectMeta {
-            name: cluster.metadata.namespace.clone(),
-            annotations: Some([(labels::CLASSES.to_owned(), CLASS.to_owned())].into()),
-            ..ObjectMeta::default()
-        };
-        let next = admit(&Admission {
-            cluster: &cluster,
-            namespace: &namespace,
-            class: Some(class),
-            update: false,
-            tenant_guests: &Vec::new,
-            now: self.now,
-        });
+        let rollout = self.fleet_rollout.as_deref();
+        let update = rollout.is_some_and(|rollout| releases(rollout, class, &cluster));
+        let next = next_class(&cluster, class, update, self.now)
+            .map(|next| with_refresh(next, &cluster, Some(class), rollout.into_iter(), self.now));
         let has_spec = next
             .as_ref()
             .is_none_or(|next| next.effective_spec.is_some());
@@ -105,6 +103,37 @@ impl World {
                 cluster.status = status;
             }
         }
-        has_spec
+        has_spec || self.cluster.as_ref().is_some_and(only_revokes)
     }
+}
+
+pub(super) fn next_class(
+    cluster: &GuestCluster,
+    class: &GuestClusterClass,
+    update: bool,
+    now: Timestamp,
+) -> Option<AppliedClass> {
+    let namespace = ObjectMeta {
+        name: cluster.metadata.namespace.clone(),
+        annotations: class
+            .metadata
+            .name
+            .clone()
+            .map(|name| [(labels::CLASSES.to_owned(), name)].into()),
+        ..ObjectMeta::default()
+    };
+    admit(&Admission {
+        cluster,
+        namespace: &namespace,
+        class: Some(class).filter(|_| {
+            cluster
+                .requested_spec()
+                .class_ref
+                .iter()
+                .all(|own| Some(&own.name) == class.metadata.name.as_ref())
+        }),
+        update,
+        tenant_guests: &Vec::new,
+        now,
+    })
 }

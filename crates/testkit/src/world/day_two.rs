@@ -16,6 +16,7 @@ pub(super) fn set_credentials(secret: &mut Secret, metadata: &Value) {
     let annotation = |key: &str| metadata["annotations"][key].as_str().map(str::to_owned);
     secret.keys = Keys::parse(metadata["labels"][labels::KEYS].as_str());
     secret.admin_group = annotation(labels::ADMIN_GROUP);
+    secret.signed_kubelet = annotation(labels::SIGNED_KUBELET).is_some();
     secret.failure_domain = annotation(labels::FAILURE_DOMAIN);
 }
 
@@ -76,6 +77,7 @@ impl World {
             CredentialsAction::BindAdmins(binding) => {
                 self.guest.admin_group = binding["subjects"][0]["name"].as_str().map(str::to_owned);
             }
+            CredentialsAction::UnbindGroups(allowed) => self.unbind_groups(allowed),
             CredentialsAction::PublishKeys(keys) => self.guest.published_keys = *keys,
             CredentialsAction::RetireKeys(keys) => self.guest.retired_keys = *keys,
             _ => return Err("not simulated".to_owned()),

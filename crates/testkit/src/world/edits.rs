@@ -44,6 +44,7 @@ impl World {
     pub(super) fn request_size(&mut self, size: u32) {
         let name = names::machine_set(self.cluster_name(), ELASTIC_POOL);
         if self.objects.autoscaler.requested.contains_key(&name) {
+            self.invariants.causes.note_elastic_size(size.into());
             self.autoscale(&name, size, &[]);
         }
     }
@@ -128,6 +129,7 @@ fn edit(spec: &mut GuestClusterSpec, step: Step) {
         }
         Step::Pause(paused) => spec.paused = paused,
         Step::Revoke => spec.credentials.kubeconfig_generation += 1,
+        Step::BindGroup(is_bound) => spec.security.group_bindings = super::groups::admins(is_bound),
         Step::Rotate(step) => spec.credentials.rotation = step.map(|step| Rotation::new(2, step)),
         Step::Rename(number) => {
             spec.control_plane.endpoint.host = Some(format!("api-{number}.example.com"));

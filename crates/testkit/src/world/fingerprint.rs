@@ -52,6 +52,12 @@ impl World {
         self.write_kubelets(&mut hasher);
         self.write_restore(&mut hasher);
         self.bakes.hash(&mut hasher);
+        let others = &self.controllers;
+        (
+            others.backups.writes + others.rollout_writes,
+            others.addons.report.is_some(),
+        )
+            .hash(&mut hasher);
         self.invariants.hash(&mut hasher);
         hasher.finish_wide()
     }
@@ -112,6 +118,7 @@ impl World {
         (
             records.next() == records.next(),
             self.revocations.is_endpoint_closed,
+            self.bound_groups(),
         )
             .hash(hasher);
         for (name, secret) in &self.objects.secrets {
@@ -253,6 +260,7 @@ impl World {
 
 fn write_vm(name: &str, vm: &Vm, hasher: &mut impl Hasher) {
     (name, &vm.template_hash, &vm.run_strategy).hash(hasher);
+    vm.halted_by_restore.hash(hasher);
     (vm.ready, vm.meta.deleting, vm.hibernated_at.is_some()).hash(hasher);
 }
 

@@ -39,6 +39,7 @@ pub(super) struct Guest {
     /// Version of the add-ons.
     pub(super) addons: Option<String>,
     pub(super) services: Vec<guestcluster_planner::load_balancers::GuestService>,
+    pub(super) applied: std::sync::Arc<super::addons::Applied>,
     /// Names of the approved certificate requests.
     pub(super) approved: std::collections::BTreeSet<String>,
     /// Pods by Node.
@@ -71,6 +72,8 @@ pub(super) struct Machine {
     pub(super) version: String,
     /// The SANs of its API server certificate.
     pub(super) sans: BTreeSet<String>,
+    /// When the certificates that kubeadm issued expire.
+    pub(super) expires: Timestamp,
     /// An adopted machine's etcd peer address: the IP of its first launcher Pod.
     pub(super) address: Option<String>,
 }
@@ -137,6 +140,7 @@ impl World {
             waits: false,
             version: String::new(),
             sans: BTreeSet::new(),
+            expires: Timestamp::MAX,
             address: None,
         });
         machine.console.clear();
@@ -154,6 +158,8 @@ impl World {
         }
         if role_of(name) == Role::Worker {
             self.start_kubelet(name, stage >= Stage::Node);
+        } else {
+            self.check_old_member(name);
         }
         self.record(format!("{name} powers on at stage {stage:?}"));
     }
@@ -172,7 +178,8 @@ impl World {
     pub(super) fn etcd_runs(&self, member: &Member) -> bool {
         let name = &member.machine;
         let machine = self.machines.get(name);
-        let on = self.powered(name) && machine.is_some_and(|m| m.epoch == self.guest.epoch);
+        let is_accepted = |m: &Machine| m.epoch == self.guest.epoch && self.now < m.expires;
+        let on = self.powered(name) && machine.is_some_and(is_accepted);
         let address = self.objects.vmis.get(name).and_then(|i| i.address.as_ref());
         let routed = self.objects.services.get(name).and_then(|service| {
             let own = self.objects.slices.get(name).map(|slice| &slice.addresses);
@@ -294,7 +301,11 @@ impl World {
             .cluster
             .as_ref()
             .is_some_and(|c| c.spec.addons.cni == Cni::None);
-        let network = custom_cni || self.guest.cni.is_some();
+        let network = custom_cni
+            || self.guest.cni.is_some()
+            || self
+                .in_force()
+                .is_some_and(|c| c.spec.addons.cni == Cni::None);
         let names: Vec<String> = self.guest.nodes.keys().cloned().collect();
         for name in names {
             let is_healthy = network && !self.broken_nodes.contains(&name);

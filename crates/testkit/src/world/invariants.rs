@@ -1,6 +1,7 @@
 //! Safety invariants, checked at every plan and action.
 
 mod availability;
+mod causes;
 mod disruption;
 mod eviction;
 
@@ -32,6 +33,7 @@ pub(super) struct Invariants {
     /// Control-plane machines that the operator has taken down.
     down: BTreeSet<String>,
     pub(super) workers: availability::History,
+    pub(super) causes: causes::Causes,
     violations: Vec<String>,
 }
 
@@ -123,6 +125,7 @@ impl World {
                     ) => {}
             Action::Delete { object, .. }
                 if self.is_redundant_slice(object)
+                    || observed.stale_images.contains_key(&object.name)
                     || object.kind == Kind::Instance && self.has_lost_address(&object.name) => {}
             Action::Delete { object, .. } if !desired.identity.deleting => {
                 self.check_delete(observed, object);

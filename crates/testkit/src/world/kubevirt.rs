@@ -52,7 +52,12 @@ impl World {
                     self.objects.pvcs.insert(name, pvc);
                 }
             } else {
-                self.set_disk(&name, "Pending", None);
+                // The operator reports the phase as the progress.
+                self.set_disk(
+                    &name,
+                    "Pending",
+                    self.has(Fault::ClonesHang).then_some("Pending"),
+                );
             }
         }
     }
@@ -81,7 +86,7 @@ impl World {
         if disk.phase.as_deref() != Some(phase) || disk.message.as_deref() != message {
             disk.phase = Some(phase.to_owned());
             disk.message = message.map(str::to_owned);
-            disk.is_failing = message.is_some();
+            disk.is_failing = message.is_some_and(|message| message != phase);
             self.touch(Kind::DataVolume, name);
         }
     }
@@ -282,7 +287,8 @@ impl World {
         if !self.devices_of(name).is_empty() {
             return Migratable::No("VMI uses a PCI host devices".to_owned());
         }
-        let spec = self.cluster.as_ref().map(|cluster| &cluster.spec);
+        let cluster = self.in_force();
+        let spec = cluster.as_ref().map(|cluster| &cluster.spec);
         let masquerade = spec.is_some_and(|s| s.network.machine.binding == Binding::Masquerade);
         if masquerade || self.objects.keep_address.contains(name) {
             Migratable::Yes

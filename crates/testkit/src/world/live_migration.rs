@@ -32,6 +32,7 @@ impl World {
     pub(super) fn settings(&self) -> Settings {
         Settings {
             infra_keeps_vm_addresses: self.has(Fault::KeptAddressesDeclared),
+            default_images: self.default_images.clone(),
             ..Settings::default()
         }
     }

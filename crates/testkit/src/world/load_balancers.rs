@@ -4,6 +4,7 @@ use guestcluster_api::labels;
 use guestcluster_planner::action::LoadBalancerAction;
 use guestcluster_planner::load_balancers::GuestService;
 use guestcluster_planner::observed::{Observed, Probe};
+use guestcluster_planner::probes::needs_services;
 use serde_json::Value;
 
 use super::World;
@@ -15,8 +16,7 @@ impl World {
     }
 
     fn mirrors_services(&self) -> bool {
-        self.cluster
-            .as_ref()
+        self.in_force()
             .is_some_and(|c| c.spec.load_balancers.enabled)
     }
 
@@ -30,12 +30,9 @@ impl World {
     }
 
     pub(super) fn probe_services(&self) -> Probe<Vec<GuestService>> {
-        if !self.mirrors_services()
-            && self
-                .objects
-                .services
-                .values()
-                .all(|s| s.mirrored_ports.is_none())
+        if !self
+            .in_force()
+            .is_some_and(|cluster| needs_services(&cluster, &self.objects.services))
         {
             return Probe::NotAsked;
         }

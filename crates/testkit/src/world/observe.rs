@@ -12,7 +12,6 @@ use guestcluster_planner::observed::{
     Allocation, Certificate, Etcd, EtcdMember, Guest, GuestNode, GuestPod, Infra, Observed, Probe,
     Vm, Vmi,
 };
-use k8s_openapi::jiff::Timestamp;
 
 use super::guest::{Machine, Member};
 use super::kubevirt::role_of;
@@ -85,6 +84,8 @@ impl World {
             etcd,
             endpoint: Probe::NotAsked,
             guest_services: self.probe_services(),
+            addons: self.controllers.addons.report.clone(),
+            backups: self.observe_backups(),
             fleet,
             consoles: self.consoles(),
             certificates: self.certificates(),
@@ -167,6 +168,7 @@ impl World {
             addons: self.guest.addons.clone(),
             kube_proxy: None,
             admin_group: self.guest.admin_group.clone(),
+            group_bindings: self.bound_groups(),
             published_keys: self.guest.published_keys,
             retired_keys: self.guest.retired_keys,
             pods: self.pods_of_drained_nodes(),
@@ -190,7 +192,7 @@ impl World {
             let vm = self.objects.vms.get(name)?;
             let serves = vm.ready && role_of(name) == Role::ControlPlane;
             let certificate = Certificate {
-                ends: Timestamp::MAX,
+                ends: machine.expires,
                 names: machine.sans.clone(),
             };
             serves.then(|| (name.clone(), certificate))

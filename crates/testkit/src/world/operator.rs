@@ -22,7 +22,7 @@ use super::objects::SecretFields;
 use super::{Fault, ReconcileFault, World};
 
 /// Consecutive probe failures for which the previous result is reused.
-const TOLERATED_PROBE_FAILURES: u32 = 2;
+pub(super) const TOLERATED_PROBE_FAILURES: u32 = 2;
 
 /// Applies a plan to the world, with one fault.
 struct Run<'a> {
@@ -70,9 +70,13 @@ impl Executor for Run<'_> {
         if takes_effect {
             world.check_action(self.desired, self.observed, action);
             world.check_availability(self.desired, self.status, action);
+            world.check_cause(self.status, action);
             let before = world.has_quorum();
             result = world.act(action, self.status);
             world.check_quorum(before, action);
+            if result.is_ok() {
+                world.note_written(self.desired, action);
+            }
         }
         let effect = if takes_effect { "" } else { " without effect" };
         let (kind, subject) = (action.kind(), action.subject());
@@ -84,6 +88,7 @@ impl Executor for Run<'_> {
 impl World {
     /// Runs one reconcile, checks the invariants, and returns the plan.
     pub fn reconcile(&mut self, fault: ReconcileFault) -> Plan {
+        self.wait = None;
         let is_admitted = self.admit();
         let Some(cluster) = self.in_force().filter(|_| is_admitted).map(Cow::into_owned) else {
             return Plan::default();
@@ -91,6 +96,7 @@ impl World {
         let previous = cluster.status.clone().unwrap_or_default();
         let (desired, errors) = Desired::parse_partial(&cluster, &self.settings());
         let observed = self.view(fault);
+        let observed = self.with_stale_images(errors.is_none().then_some(&desired), observed);
         self.note_evictions();
         let decide = || decide(&cluster, (&desired, errors.as_ref()), &observed, self.now);
         let (plan, mut status) = decide();
@@ -99,6 +105,7 @@ impl World {
             self.invariants.violate("the planner is not deterministic");
         }
         self.check_plan(&desired, &observed, &plan);
+        self.notify_controllers(&plan);
         keep_times(&mut status, &previous);
         let mut run = Run {
             world: self,
@@ -292,9 +299,8 @@ impl World {
             Action::MoveEndpoint { server } => self.guest.server = Some(server.clone()),
             Action::UpgradeAddons { version } => {
                 let repository = self
-                    .cluster
-                    .as_ref()
-                    .and_then(|c| c.spec.image_repository.as_ref());
+                    .in_force()
+                    .and_then(|c| c.spec.image_repository.clone());
                 self.guest.addons =
                     Some(repository.map_or(version.clone(), |r| format!("{r}:{version}")));
             }
@@ -364,7 +370,9 @@ impl World {
         let server = Some(server(endpoint));
         let Some(previous) = previous else {
             let token_id = None;
-            self.create_secret(metadata, SecretFields { token_id, server });
+            if self.create_secret(metadata, SecretFields { token_id, server }) {
+                self.date_kubeconfig();
+            }
             return Ok(());
         };
         if self.is_unchanged(previous) != Some(true) {
@@ -375,6 +383,7 @@ impl World {
             secret.server = server;
             super::day_two::set_credentials(secret, metadata);
         }
+        self.date_kubeconfig();
         Ok(())
     }
 
@@ -478,12 +487,11 @@ pub(super) fn decide(
 ) -> (Plan, GuestClusterStatus) {
     let empty = GuestClusterStatus::default();
     let previous = cluster.status.as_ref().unwrap_or(&empty);
-    let Some(errors) = errors else {
+    let Some(mut status) = report::unusable(cluster, errors, now) else {
         let plan = plan(desired, observed, previous, now);
         let status = report::status(desired, observed, &plan, previous, now);
         return (plan, status);
     };
-    let mut status = report::invalid(cluster, errors, previous, now);
     if !status.initialised {
         return (Plan::default(), status);
     }

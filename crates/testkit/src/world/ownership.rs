@@ -107,6 +107,12 @@ impl World {
         }
     }
 
+    /// Returns a Secret, for a user to edit.
+    pub fn secret_mut(&mut self, name: &str) -> Option<&mut Secret> {
+        self.touch(Kind::Secret, name);
+        self.objects.secrets.get_mut(name)
+    }
+
     pub(super) fn annotate(&mut self, object: &VersionedRef, action: &Action) {
         self.touch(object.kind, &object.name);
         if let (Some(vm), Action::Annotate { annotations, .. }) =
@@ -118,11 +124,13 @@ impl World {
         let (Some(secret), Action::Annotate { annotations, .. }) = (secret, action) else {
             return;
         };
+        secret.signed_kubelet |= annotations.contains_key(labels::SIGNED_KUBELET);
         if let Some(text) = annotations.get(labels::JOIN_TURN) {
             secret.turn = guestcluster_planner::turns::Turn::parse(text);
         }
         if let Some(text) = annotations.get(labels::RESTORE_STATUS) {
             secret.restore = serde_json::from_str(text).ok();
+            secret.has_damaged_restore = secret.restore.is_none();
         }
         if let Some(fields) = annotations.get(labels::IMMUTABLE_SPEC) {
             secret.immutable_spec = Some(fields.clone());

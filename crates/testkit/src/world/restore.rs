@@ -289,6 +289,9 @@ impl World {
                     self.return_to_old_data();
                 }
                 self.set_strategy(&vm.name, strategy);
+                if let Some(vm) = self.objects.vms.get_mut(&vm.name) {
+                    vm.halted_by_restore = *strategy == "Halted";
+                }
             }
         }
     }
@@ -337,7 +340,12 @@ impl World {
         }
     }
 
-    fn is_replaced(&self, object: &str) -> bool {
+    pub(super) fn is_in_backup(&self, machine: &str) -> bool {
+        let mut backup = self.restores.backup.iter();
+        backup.any(|guest| guest.nodes.contains_key(machine))
+    }
+
+    pub(super) fn is_replaced(&self, object: &str) -> bool {
         self.is_of(object, |restore| &restore.replaced_machines)
     }
 

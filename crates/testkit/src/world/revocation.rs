@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use guestcluster_api::{ConditionType, labels, names};
 use guestcluster_planner::action::{Kind, Object};
+use k8s_openapi::jiff::Timestamp;
 
 use super::World;
 
@@ -15,8 +16,10 @@ pub(super) struct Revocations {
     dead: BTreeSet<String>,
     /// The highest generation of keys that has been the only one.
     oldest_keys: u32,
+    pub(super) kubeconfig_expires: Option<Timestamp>,
     /// The endpoint Service selects no Pod.
     pub(super) is_endpoint_closed: bool,
+    pub(super) groups: super::groups::Groups,
 }
 
 impl World {
@@ -25,14 +28,17 @@ impl World {
         self.objects.secrets.get(&name)?.admin_group.as_ref()
     }
 
-    pub(super) fn note_revocation(&mut self) {
-        let group = self.issued_group().cloned();
-        // Nobody expects a resume to let the old kubeconfig in.
-        if self.is_true(ConditionType::Hibernated)
+    /// Nobody expects a resume to let in what was withdrawn meanwhile.
+    pub(super) fn is_asleep(&self) -> bool {
+        self.is_true(ConditionType::Hibernated)
             && self.objects.vms.values().all(|vm| {
                 vm.hibernated_at.is_some() && vm.run_strategy.as_deref() == Some("Halted")
             })
-        {
+    }
+
+    pub(super) fn note_revocation(&mut self) {
+        let group = self.issued_group().cloned();
+        if self.is_asleep() {
             self.revocations.dead.extend(group.clone());
         }
         self.revocations.requested.extend(group);
@@ -47,11 +53,12 @@ impl World {
         }
     }
 
-    /// Whether the kubeconfig in the Secret works, and none that a user has revoked does.
+    /// Whether the kubeconfig in the Secret works, and no revoked one or removed group does.
     pub fn accepts_only_current_kubeconfig(&self) -> bool {
         let bound = self.guest.admin_group.as_ref();
         self.endpoint_serves()
             && bound == self.issued_group()
+            && !self.binds_removed_group()
             && bound.is_some_and(|group| !self.revocations.requested.contains(group))
     }
 
@@ -66,11 +73,13 @@ impl World {
         };
         // As `kubectl wait` judges it.
         let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
-        if conditions.any(|c| {
+        let is_reported = conditions.any(|c| {
             c.type_ == ConditionType::CredentialsUpToDate.as_str()
                 && c.status == "True"
                 && c.observed_generation == cluster.metadata.generation
-        }) {
+        });
+        self.check_groups(is_reported);
+        if is_reported {
             self.revocations
                 .dead
                 .clone_from(&self.revocations.requested);

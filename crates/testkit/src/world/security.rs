@@ -1,6 +1,7 @@
 //! Simulates the certificate requests of kubelets.
 
 use guestcluster_pki::{RequestedIdentity, Subject};
+use guestcluster_planner::probes::needs_requests;
 use guestcluster_planner::security::{CertificateRequest, SecurityAction, SecurityState};
 
 use super::World;
@@ -10,9 +11,8 @@ impl World {
     pub(super) fn observe_security(&self) -> SecurityState {
         let mut state = SecurityState::default();
         let is_on = self
-            .cluster
-            .as_ref()
-            .is_some_and(|c| c.spec.security.kubelet_certificates.is_some());
+            .in_force()
+            .is_some_and(|c| needs_requests(&c.spec.security, &self.objects.secrets));
         let requests = self.guest.nodes.keys().filter_map(|node| {
             let address = self.objects.vmis.get(node)?.address.as_ref()?;
             let subject = Subject {
@@ -30,6 +30,7 @@ impl World {
             Some(request)
         });
         state.requests = (is_on && self.reach_guest().is_ok()).then(|| requests.collect());
+        state.has_policies = self.controllers.are_started.then_some(false);
         state
     }
 

@@ -1,8 +1,9 @@
 //! What can happen in a simulation.
 
+use guestcluster_api::labels::Role;
 use guestcluster_api::spec::RotationStep;
 
-use super::{Fault, RestoreKind};
+use super::{Fault, Feature, RestoreKind};
 
 /// A fault injected into one reconcile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +67,8 @@ pub enum Step {
     Hibernate(bool),
     /// A user revokes the kubeconfigs.
     Revoke,
+    /// A user makes the group `dev` cluster-admin, or removes it.
+    BindGroup(bool),
     /// A user asks for this step of a rotation to generation 2, or cancels it.
     Rotate(Option<RotationStep>),
     /// A user drains the n-th host.
@@ -110,6 +113,14 @@ pub enum Step {
     RemoveImage,
     /// Kubelets get certificates of the guest's CA.
     VerifyKubelets,
+    /// A user turns a feature on or off.
+    Switch(Feature, bool),
+    /// A user asks for the replacement of the first machine of this role, or cancels that.
+    Replace(Role, bool),
+    /// The same for a restart.
+    Restart(Role, bool),
+    /// A user freezes the guest, or ends that.
+    CloseWindow(bool),
     /// A fault begins or ends.
     Inject(Fault, bool),
     /// A user deletes the Service of a restore's Pod.
@@ -132,8 +143,10 @@ macro_rules! names {
 }
 
 names! {
+    Switch
+    Replace Restart CloseWindow
     Reconcile Advance PowerCycle KillHost ReviveHost DisconnectGuest ReconnectGuest Stop Start
-    DeleteVm AddWorker Scale RemoveWorker Upgrade Rename Hibernate Revoke Rotate Drain Uncordon
+    DeleteVm AddWorker Scale RemoveWorker Upgrade Rename Hibernate Revoke BindGroup Rotate Drain Uncordon
     StartMaintenance EndMaintenance Freeze Pause Backup Restore CancelRestore Orphan LoseStatus
     ReplaceCa AddClass LimitQuota Autoscaling Autoscale BreakStorageClass BreakBootstrap BreakSpec
     Inject DeleteSnapshotService RemoveImage VerifyKubelets RenamePool ReplaceWorkers

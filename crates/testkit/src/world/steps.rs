@@ -2,14 +2,14 @@
 
 use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::host_maintenance::CapacityPolicy;
+use guestcluster_api::requests::Request;
 use guestcluster_planner::action::Kind;
 use guestcluster_planner::machines::recorded;
 use guestcluster_planner::observed::Pause;
 use guestcluster_planner::{Desired, Observed, Plan};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::{Fault, World};
-use super::{ReconcileFault, Step};
+use super::{Fault, Step, World};
 
 impl World {
     /// Applies a step.
@@ -50,6 +50,7 @@ impl World {
             | Step::Upgrade(_)
             | Step::Hibernate(_)
             | Step::Revoke
+            | Step::BindGroup(_)
             | Step::Rotate(_)
             | Step::Pause(_)
             | Step::Autoscaling(_)
@@ -59,6 +60,7 @@ impl World {
             | Step::RemoveImage
             | Step::VerifyKubelets
             | Step::Rename(_) => self.edit_spec(step),
+            Step::Switch(feature, is_on) => self.switch(feature, is_on),
             Step::Backup => self.back_up(),
             Step::Restore(kind) => self.run_restore(kind),
             Step::CancelRestore => self.run_cancel(),
@@ -71,6 +73,9 @@ impl World {
                     id,
                 ));
             }
+            Step::Replace(role, is_on) => self.request_first(Request::Replace, role, is_on),
+            Step::Restart(role, is_on) => self.request_first(Request::Restart, role, is_on),
+            Step::CloseWindow(is_closed) => self.close_window(is_closed),
             Step::Orphan => self.orphan(),
             Step::LoseStatus => self.reapply(),
             Step::ReplaceCa(is_current) => self.replace_ca(is_current),
@@ -155,8 +160,11 @@ impl World {
         }
     }
 
+    /// The chart's admission policy refuses to start a VM that a restore has halted.
     fn strategy(&mut self, number: usize, strategy: &str) {
-        if let Some(name) = nth(self.objects.vms.keys(), number) {
+        if let Some(name) = nth(self.objects.vms.keys(), number)
+            && !self.objects.vms[&name].halted_by_restore
+        {
             self.set_strategy(&name, strategy);
         }
     }
@@ -205,18 +213,6 @@ impl World {
         }
     }
 
-    /// Reconciles once per tick until `done`. Returns false on timeout.
-    pub fn run_until(&mut self, max_ticks: u32, done: impl Fn(&Self, &Plan) -> bool) -> bool {
-        for _ in 0..max_ticks {
-            self.advance(1);
-            let plan = self.reconcile(ReconcileFault::None);
-            if done(self, &plan) {
-                return true;
-            }
-        }
-        false
-    }
-
     /// Runs until the cluster is ready and nothing is left to do.
     pub fn run_until_settled(&mut self, max_ticks: u32) -> bool {
         self.run_until(max_ticks, |world, plan| {
@@ -263,7 +259,7 @@ impl World {
         self.touch(Kind::Instance, machine);
     }
 
-    /// Sets the VM's run strategy, as a user would.
+    /// Sets the VM's run strategy, as a user would without admission policies.
     pub fn set_strategy(&mut self, machine: &str, strategy: &str) {
         self.record(format!("a user sets {machine} to {strategy}"));
         if let Some(vm) = self.objects.vms.get_mut(machine) {

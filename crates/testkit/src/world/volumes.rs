@@ -53,10 +53,8 @@ impl World {
     }
 
     pub(super) fn volumes(&self) -> Option<BTreeMap<String, Volume>> {
-        let images = self
-            .cluster
-            .iter()
-            .flat_map(|cluster| cluster.spec.images());
+        let cluster = self.in_force();
+        let images = cluster.iter().flat_map(|cluster| cluster.spec.images());
         let of_users = images.filter_map(|image| Some(&image.pvc.as_ref()?.name));
         let pvcs = self.objects.pvcs.keys().chain(of_users);
         let volumes = pvcs.map(|pvc| {

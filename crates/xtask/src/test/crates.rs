@@ -4,6 +4,7 @@
 //! `#[ignore = "needs X"]`, and a second pass runs those whose X is available.
 
 use std::fs::Permissions;
+use std::hash::{BuildHasher, RandomState};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Command;
@@ -20,6 +21,8 @@ use crate::tally::Tally;
 const TEST: [&str; 4] = ["test", "--workspace", "--locked", "--no-fail-fast"];
 /// The prerequisite of slow tests, which `--full` runs in jobs of their own.
 const TIME: &str = "time";
+/// Without it, the simulations use a fixed seed.
+const SEED: &str = "PROPTEST_RNG_SEED";
 /// How many jobs share the slow tests.
 pub const SLOW_JOBS: usize = 5;
 
@@ -41,9 +44,15 @@ pub fn run(project: &Project, full: bool) -> Result<Tally> {
     second.args(["--ignored", &format!("--test-threads={threads}")]);
     // Short-lived API servers need not collect garbage so often.
     second.env("GOGC", "400");
+    let mut first = project.cargo();
+    if full {
+        let seed = fresh_seed();
+        first.env(SEED, &seed);
+        second.env(SEED, seed);
+    }
     let mut rest = Tally::default();
     let mut tally = tools::in_parallel(
-        || process::follow_tests(project.cargo().args(TEST)),
+        || process::follow_tests(first.args(TEST)),
         || {
             if !names.is_empty() {
                 rest = process::follow_tests(&mut second)?;
@@ -69,7 +78,15 @@ pub fn run_slow(project: &Project, job: usize) -> Result<Tally> {
         !names.is_empty(),
         "too few tests need time: lower SLOW_JOBS"
     );
-    process::follow_tests(by_name(project.cargo(), &names).arg("--ignored"))
+    let mut tests = by_name(project.cargo(), &names);
+    process::follow_tests(tests.arg("--ignored").env(SEED, fresh_seed()))
+}
+
+/// Draws and prints the seed of the property tests, unless the user repeats one.
+fn fresh_seed() -> String {
+    let seed = std::env::var(SEED).unwrap_or_else(|_| RandomState::new().hash_one(0).to_string());
+    process::announce(&format!("to repeat the property tests, set {SEED}={seed}"));
+    seed
 }
 
 /// Builds the tests, and finds the ignored ones without running any.

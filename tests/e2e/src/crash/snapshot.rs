@@ -1,5 +1,5 @@
-//! Snapshots a cluster's infrastructure and guest state, independent of its name and machine
-//! ordinals.
+//! Snapshots a cluster's infrastructure and guest state, independent of its name and of the
+//! ordinals that earlier operations used.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,9 +42,16 @@ const GOLDEN: &str = "guest-image-";
 /// One line per object. Duplicates are numbered.
 pub type Snapshot = BTreeSet<String>;
 
-/// Takes a snapshot.
-pub async fn snapshot(cluster: &Cluster<'_>, world: &GuestState) -> anyhow::Result<Snapshot> {
-    let ranks = ranks(cluster).await?;
+/// Machine names by pool and ordinal.
+pub type Machines = BTreeMap<String, BTreeMap<u32, String>>;
+
+/// Takes a snapshot after an operation that began with the machines `before`.
+pub async fn snapshot(
+    cluster: &Cluster<'_>,
+    world: &GuestState,
+    before: &Machines,
+) -> anyhow::Result<Snapshot> {
+    let ranks = ranks(before, &machines(cluster).await?);
     let mut raw: Vec<String> = world.0.clone();
     for (group, version, kind, fields) in KINDS {
         let resource = ApiResource::from_gvk(&GroupVersionKind::gvk(group, version, kind));
@@ -146,23 +153,33 @@ async fn conditions(cluster: &Cluster<'_>) -> anyhow::Result<Vec<String>> {
         .collect())
 }
 
-/// Renumbers each pool's machines from 1, in ordinal order.
-async fn ranks(cluster: &Cluster<'_>) -> anyhow::Result<BTreeMap<String, String>> {
-    let mut pools: BTreeMap<String, Vec<(u32, String)>> = BTreeMap::new();
+/// Lists the machines that have a VM.
+pub async fn machines(cluster: &Cluster<'_>) -> anyhow::Result<Machines> {
+    let mut pools = Machines::new();
     for (name, vm) in cluster.vms().await? {
         let pool = vm.labels().get(labels::POOL).cloned().unwrap_or_default();
         if let Some(ordinal) = names::ordinal(cluster.name, &pool, &name) {
-            pools.entry(pool).or_default().push((ordinal, name));
+            pools.entry(pool).or_default().insert(ordinal, name);
         }
     }
+    Ok(pools)
+}
+
+/// Renumbers the machines that a pool has kept from 1. A new one keeps its distance from the pool's
+/// last ordinal, which shows every machine that was made on the way.
+fn ranks(before: &Machines, after: &Machines) -> BTreeMap<String, String> {
     let mut ranks = BTreeMap::new();
-    for (pool, mut machines) in pools {
-        machines.sort();
-        for (rank, (_, name)) in machines.into_iter().enumerate() {
-            ranks.insert(name, format!("<{pool} {}>", rank + 1));
+    for (pool, machines) in after {
+        let last = before.get(pool).and_then(|old| old.keys().next_back());
+        for (index, (ordinal, name)) in machines.iter().enumerate() {
+            let rank = match ordinal.saturating_sub(last.copied().unwrap_or_default()) {
+                0 => format!("<{pool} {}>", index + 1),
+                distance => format!("<new {pool} {distance}>"),
+            };
+            ranks.insert(name.clone(), rank);
         }
     }
-    Ok(ranks)
+    ranks
 }
 
 /// Replaces machine names with their ranks, and the cluster's name with a placeholder.
@@ -222,6 +239,34 @@ impl GuestState {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Returns what is compared of an operation that began and ended with these ordinals.
+    fn outcome(before: &[u32], after: &[u32]) -> Snapshot {
+        let [before, after] = [before, after].map(|ordinals| {
+            let names = ordinals.iter().map(|n| (*n, format!("c1-cp-{n}")));
+            Machines::from([("cp".to_owned(), names.collect())])
+        });
+        let ranks = ranks(&before, &after);
+        let names = after["cp"].values();
+        names.map(|name| normalize(name, "c1", &ranks)).collect()
+    }
+
+    #[test]
+    fn a_needless_replacement_differs_from_the_baseline() {
+        let baseline = outcome(&[1, 2, 3], &[1, 2, 4]);
+        assert_eq!(outcome(&[4, 7, 9], &[4, 9, 10]), baseline);
+        assert_ne!(outcome(&[1, 2, 3], &[1, 4, 5]), baseline, "of a bystander");
+        assert_ne!(
+            outcome(&[1, 2, 3], &[1, 2, 5]),
+            baseline,
+            "of the replacement"
+        );
+        assert_ne!(
+            outcome(&[], &[2]),
+            outcome(&[], &[1]),
+            "of the first machine"
+        );
+    }
 
     #[test]
     fn ranks_machines_but_not_orphans() {

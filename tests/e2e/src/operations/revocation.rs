@@ -1,8 +1,6 @@
 //! A revocation completes and holds, whatever else happens to the guest.
 
-use std::time::Duration;
-
-use anyhow::{Result, bail};
+use anyhow::Result;
 use guestcluster_api::labels;
 use kube::Config;
 use serde_json::{Value, json};
@@ -13,11 +11,8 @@ use crate::backup::storage;
 use crate::cluster::{Cluster, READY_TIMEOUT};
 use crate::day_two::{ensure_accepted, ensure_refused};
 use crate::env::TestEnv;
+use crate::security::withdrawal::never_accepted;
 use crate::wait::until;
-
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// Ten minutes or more.
-const MAX_RETRIES: u32 = 6000;
 
 /// Revokes as the guide says, and returns the old kubeconfig.
 pub(super) async fn revoke(cluster: &Cluster<'_>) -> Result<Config> {
@@ -80,28 +75,14 @@ pub(super) async fn with_missing_storage_class(env: &TestEnv) -> Result<()> {
 pub(super) async fn through_restore(env: &TestEnv) -> Result<()> {
     let cluster = &cluster(env);
     storage::take(cluster, "bound").await?;
-    let mut old = revoke(cluster).await?;
-    old.connect_timeout = Some(RETRY_INTERVAL * 3);
-    let retry = async {
-        for _ in 0..MAX_RETRIES {
-            if ensure_accepted(old.clone()).await.is_ok() {
-                return "the revoked kubeconfig worked";
-            }
-            tokio::time::sleep(RETRY_INTERVAL).await;
-        }
-        "the restore did not end"
-    };
+    let old = revoke(cluster).await?;
     let mut spec = pool(1, &Value::Null);
     spec["workers"][0]["labels"] = json!({ "restored": "true" });
     let flags = [
         "--backup=bound",
         &format!("--patch={}", json!({ "spec": spec })),
     ];
-    tokio::select! {
-        error = retry => bail!(error),
-        result = restore(cluster, &flags) => result?,
-    }
-    ensure_refused(old, 403).await?;
+    never_accepted(&old, Box::pin(restore(cluster, &flags))).await?;
     ensure_worker_kept(cluster).await?;
     let labels = &cluster.nodes().await?[super::WORKER].metadata.labels;
     anyhow::ensure!(

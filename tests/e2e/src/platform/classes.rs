@@ -18,7 +18,7 @@ pub(crate) fn object(kind: &str, name: &str, spec: &Value) -> Value {
 }
 
 /// Applies a class of small guests, with `extra` merged into its spec.
-pub(super) async fn apply_class(env: &TestEnv, name: &str, extra: &Value) -> Result<()> {
+pub(crate) async fn apply_class(env: &TestEnv, name: &str, extra: &Value) -> Result<()> {
     let mut spec = json!({
         "revision": "1",
         "defaultVersion": "v1.36.3",

@@ -1,5 +1,6 @@
 //! The kubectl plugin on fake guests, as an administrator and as a tenant.
 
+pub mod machine;
 mod user;
 
 use anyhow::{Context as _, Result, ensure};

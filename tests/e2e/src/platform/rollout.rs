@@ -17,7 +17,7 @@ use crate::kubectl::{apply, kubectl};
 use crate::wait::until;
 
 /// Name of the namespace, the class and the rollout.
-const NAME: &str = "staged";
+pub(crate) const NAME: &str = "staged";
 const GUESTS: usize = 20;
 
 pub(super) async fn rollout_stops_at_bad_canary(env: &TestEnv) -> Result<()> {
@@ -137,7 +137,7 @@ async fn count(env: &TestEnv, revision: &str, ordinal: u32) -> Result<usize> {
     Ok(count)
 }
 
-async fn edit(env: &TestEnv, spec: &Value) -> Result<String> {
+pub(crate) async fn edit(env: &TestEnv, spec: &Value) -> Result<String> {
     kubectl(
         env,
         &format!(
@@ -159,7 +159,7 @@ async fn set_kubevirt_target(env: &TestEnv, version: &Value) -> Result<String> {
     .await
 }
 
-async fn wait_for(
+pub(crate) async fn wait_for(
     env: &TestEnv,
     phase: RolloutPhase,
     text: &str,

@@ -12,6 +12,11 @@ const ROLLOUTS: &str = "/apis/guestcluster.dev/v1alpha1/guestclusterrollouts";
 
 const EDITS: &str = "
 ok | quota: {cpu: 1}
+ok | imageRefresh: {maxAgeDays: 30, after: '2027-03-01T08:00:00Z'}
+needs after or maxAgeDays | imageRefresh: {}
+maxAgeDays | imageRefresh: {maxAgeDays: 0}
+ok | endOfSupport: [{version: v1.34, date: '2027-10-27'}]
+of type date | endOfSupport: [{version: v1.34, date: '2027-02-30'}]
 new value | template: {controlPlane: {machine: {cpu: 3}}}
 new value | template: {node: {ntpServers: [a]}}
 new value | workerTemplate: null

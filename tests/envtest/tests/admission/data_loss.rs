@@ -1,4 +1,4 @@
-//! Edits that destroy data are admitted with a warning, and other edits without one.
+//! Edits that destroy data or set a risky flag are admitted with a warning, and other edits without one.
 
 use guestcluster_api::GuestCluster;
 use guestcluster_api::updates::Effect;
@@ -81,9 +81,11 @@ async fn edits_that_destroy_data_get_a_warning() {
     let cluster = Cluster::start(&[]).await;
     cluster.install_chart("admission.warnings=true").await;
     // An error in the CEL then shows as a warning, and cannot pass for silence.
-    cluster.kubectl(
-        r#"patch validatingadmissionpolicy guestcluster-operator-data-loss -p {"spec":{"failurePolicy":"Fail"}}"#,
-    );
+    for policy in ["risky-args", "data-loss"] {
+        cluster.kubectl(&format!(
+            r#"patch validatingadmissionpolicy guestcluster-operator-{policy} -p {{"spec":{{"failurePolicy":"Fail"}}}}"#
+        ));
+    }
     let admin = &cluster.admin();
     let emptied = edited(store(admin, &running("g")).await, "workers: []");
     eventually("removes pool", async || {
@@ -126,6 +128,40 @@ async fn edits_that_destroy_data_get_a_warning() {
         );
     }
     largest_spec_stays_within_the_cost_limits(admin).await;
+    risky_flags_get_the_warnings_of_plan(admin).await;
+}
+
+async fn risky_flags_get_the_warnings_of_plan(admin: &User) {
+    for (number, row) in include_str!("risky_args.txt").lines().enumerate() {
+        let cells: Vec<_> = row.split('|').map(str::trim).collect();
+        let before = store(admin, &edited(running(&format!("f{number}")), cells[1])).await;
+        let (after, warnings) = try_edit(admin, &edited(before.clone(), cells[2])).await;
+        let found = warnings
+            .iter()
+            .filter(|warning| warning.contains("-risky-args"));
+        let found: Vec<_> = found
+            .map(|warning| &warning[warning.find("extraArgs changes").unwrap_or(0)..])
+            .collect();
+        let [old, new] = [&before, &after].map(|o| {
+            serde_json::from_value::<GuestCluster>(o.clone())
+                .unwrap()
+                .spec
+        });
+        let old = Some(&old).filter(|_| before["status"]["initialised"] == true);
+        let planned = guestcluster_api::risky_args::warnings(old, &new);
+        assert_eq!(found.len(), planned.len(), "{row}: {found:?}");
+        assert!(
+            found
+                .iter()
+                .zip(&planned)
+                .all(|(found, text)| found.starts_with(text)),
+            "{row}: {found:?}"
+        );
+        assert!(
+            found.first().unwrap_or(&"none").contains(cells[0]),
+            "{row}: {found:?}"
+        );
+    }
 }
 
 async fn largest_spec_stays_within_the_cost_limits(admin: &User) {

@@ -148,17 +148,12 @@ async fn vm_access_needs_its_role_and_is_audited() {
     cluster.kubectl(
         "create rolebinding b -n tenant-a --clusterrole=guestcluster-vm-access --user=support",
     );
+    let sub = "subresources.kubevirt.io/v1";
     for (method, api, resource) in [
-        (
-            "GET",
-            "subresources.kubevirt.io/v1",
-            "virtualmachineinstances/a/console",
-        ),
-        (
-            "GET",
-            "subresources.kubevirt.io/v1",
-            "virtualmachineinstances/a/vnc",
-        ),
+        ("GET", sub, "virtualmachineinstances/a/console"),
+        ("GET", sub, "virtualmachineinstances/a/vnc"),
+        ("GET", sub, "virtualmachineinstances/a/portforward/22/tcp"),
+        ("GET", sub, "virtualmachines/a/portforward/22/tcp"),
         (
             "POST",
             "snapshot.kubevirt.io/v1beta1",

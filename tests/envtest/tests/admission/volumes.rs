@@ -30,6 +30,7 @@ async fn confines_csi_controller() {
     check_changes(&cluster).await;
     check_snapshots(&cluster).await;
     check_hotplug(&cluster.admin()).await;
+    super::restore::check_halted_vm(&cluster.admin()).await;
 }
 
 fn schemaless_crd(group: &str, version: &str, kind: &str) -> String {

@@ -51,6 +51,21 @@ pub(super) const REASONS: &[Caveat<'_>] = &[
         "add a topology spread constraint with minDomains to the KubevirtMachineTemplates",
     ),
     (
+        "/maintenance/windows",
+        "Cluster API has no maintenance windows",
+        "edit the cluster only when machines may be replaced",
+    ),
+    (
+        "/maintenance/timeZone",
+        "Cluster API has no maintenance windows",
+        "edit the cluster only when machines may be replaced",
+    ),
+    (
+        "/maintenance/frozenUntil",
+        "Cluster API has no maintenance windows",
+        "edit the cluster only when machines may be replaced",
+    ),
+    (
         "/maintenance/latencyTimeoutSeconds",
         "CAPK does not pace evictions",
         "drain one host at a time",

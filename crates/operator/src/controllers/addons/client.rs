@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use guestcluster_api::labels::managers::GUEST_MANIFESTS;
 use guestcluster_planner::addons::inventory::{Entry, Inventory, ObjectId};
+use guestcluster_planner::addons::sync::GuestObjects;
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::clock::{Instant, monotonic};
 use guestcluster_shell::error::Error as CallError;
@@ -41,13 +42,28 @@ impl<'a> ObjectClient<'a> {
             resources: BTreeMap::new(),
         }
     }
+}
 
-    pub fn start_phase(&mut self) {
+impl GuestObjects for ObjectClient<'_> {
+    type Error = Error;
+
+    fn rejection(error: &Error) -> Option<&Status> {
+        rejection(error)
+    }
+
+    fn explain(error: &Error) -> String {
+        error.explain()
+    }
+
+    fn log(addon: &str, id: &ObjectId, verb: &str) {
+        tracing::info!(addon, resource = %id, "{verb} add-on object");
+    }
+
+    fn start_phase(&mut self) {
         self.deadline = monotonic() + PHASE_TIMEOUT;
     }
 
-    /// Returns the ID with its effective namespace, and the URL path. `None` if the kind is not served.
-    pub async fn locate(
+    async fn locate(
         &mut self,
         id: &ObjectId,
         version: &str,
@@ -91,12 +107,7 @@ impl<'a> ObjectClient<'a> {
             }))
     }
 
-    /// Returns the path of a recorded object, whose version may no longer be served.
-    pub async fn relocate(
-        &mut self,
-        id: &ObjectId,
-        version: &str,
-    ) -> Result<Option<String>, Error> {
+    async fn relocate(&mut self, id: &ObjectId, version: &str) -> Result<Option<String>, Error> {
         let mut found = self.locate(id, version).await?;
         if found.is_none()
             && let Some(group) = self.get(&format!("/apis/{}", id.group)).await?
@@ -107,21 +118,20 @@ impl<'a> ObjectClient<'a> {
         Ok(found.map(|(_, path)| path))
     }
 
-    pub async fn get(&self, path: &str) -> Result<Option<Value>, Error> {
+    async fn get(&self, path: &str) -> Result<Option<Value>, Error> {
         optional(self.send(Method::GET, path, "").await)
     }
 
-    /// Returns only what pruning needs, so that an object of any size can be pruned.
-    pub async fn get_metadata(&self, path: &str) -> Result<Option<Value>, Error> {
+    async fn get_metadata(&self, path: &str) -> Result<Option<Value>, Error> {
         let text = optional(self.send_text(Method::GET, path, "").await)?;
         text.as_deref().map(response::metadata).transpose()
     }
 
-    pub async fn apply(&self, path: &str, body: &str) -> Result<Value, Error> {
+    async fn apply(&self, path: &str, body: &str) -> Result<Value, Error> {
         self.send(Method::PATCH, path, body).await
     }
 
-    pub async fn delete(&self, path: &str, live: &Value) -> Result<(), Error> {
+    async fn delete(&self, path: &str, live: &Value) -> Result<(), Error> {
         let options = json!({ "propagationPolicy": "Background", "preconditions": { "uid": live["metadata"]["uid"] } });
         optional(
             self.send_text(Method::DELETE, path, &options.to_string())
@@ -130,8 +140,7 @@ impl<'a> ObjectClient<'a> {
         .map(drop)
     }
 
-    /// A damaged inventory counts as empty, which prunes nothing.
-    pub async fn read_inventory(&self) -> Result<Inventory, Error> {
+    async fn read_inventory(&self) -> Result<Inventory, Error> {
         let secret = self.get(INVENTORY).await?.unwrap_or_default();
         let bytes: ByteString =
             serde_json::from_value(secret["data"]["inventory"].clone()).unwrap_or_default();
@@ -139,7 +148,7 @@ impl<'a> ObjectClient<'a> {
         Ok(entries.into_iter().collect())
     }
 
-    pub async fn write_inventory(&self, inventory: &Inventory) -> Result<(), Error> {
+    async fn write_inventory(&self, inventory: &Inventory) -> Result<(), Error> {
         let bytes = ByteString(
             json!(inventory.iter().collect::<Vec<_>>())
                 .to_string()
@@ -152,7 +161,9 @@ impl<'a> ObjectClient<'a> {
         });
         self.apply(INVENTORY, &secret.to_string()).await.map(drop)
     }
+}
 
+impl ObjectClient<'_> {
     async fn send(&self, method: Method, path: &str, body: &str) -> Result<Value, Error> {
         response::parse(&self.send_text(method, path, body).await?)
     }
@@ -192,7 +203,7 @@ impl<'a> ObjectClient<'a> {
 }
 
 /// Returns the guest's response, if it sent one.
-pub(super) fn rejection(error: &Error) -> Option<&Status> {
+fn rejection(error: &Error) -> Option<&Status> {
     match error {
         Error::Guest(CallError::Kube {
             source: kube::Error::Api(status),

@@ -1,14 +1,12 @@
 //! Reads and parses the sources of a guest's add-ons.
 
 use guestcluster_api::labels::ADDON_SOURCE;
-use guestcluster_planner::addons::manifest::{Files, Manifest, Usage, parse};
-use guestcluster_planner::addons::{Addon, Request, Source};
+use guestcluster_planner::addons::manifest::{Files, Usage, parse};
+use guestcluster_planner::addons::sync::Loaded;
+use guestcluster_planner::addons::{Request, Source};
 
 use crate::error::Error;
 use crate::infra_api::{InfraApi, Namespaced, config_map_data, opted_in, secret_data};
-
-/// An add-on with its objects, or with what the user must fix.
-pub(super) type Loaded<'a> = (&'a Addon, Result<Vec<Manifest>, String>);
 
 /// Fails only if the infrastructure API does.
 pub(super) async fn load<'a>(

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use guestcluster_api::labels::ADDON_SOURCE;
 use guestcluster_envtest::{Server, tools};
+use guestcluster_planner::addons::sync::GuestObjects;
 use guestcluster_planner::addons::{Addon, Request, Source};
 use guestcluster_shell::apply::Writer;
 use serde_json::{Value, json};

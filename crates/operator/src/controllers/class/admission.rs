@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use guestcluster_api::class::AppliedClass;
 use guestcluster_api::{GuestCluster, Reason};
-use guestcluster_planner::class::rollout::releases;
+use guestcluster_planner::class::rollout::{releases, with_refresh};
 use guestcluster_planner::class::{frozen, guest_status, needs_admission, refuse_restore, reject};
+use guestcluster_planner::credentials::only_revokes;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::clock::now;
@@ -54,9 +55,10 @@ impl Admission<'_> {
         if written? || self.check_restore(key, cluster).await? {
             return Ok(Some(Requeue::After(Duration::ZERO)));
         }
-        let is_rejected = cluster
-            .class()
-            .is_some_and(|class| class.effective_spec.is_none());
+        let is_rejected = !only_revokes(cluster)
+            && cluster
+                .class()
+                .is_some_and(|class| class.effective_spec.is_none());
         if is_rejected {
             self.states.health.forget(key);
         }
@@ -136,6 +138,14 @@ impl Admission<'_> {
                 .iter()
                 .any(|rollout| releases(rollout, class, cluster))
         })?;
+        let class = self.stores.class_of(&next);
+        let next = with_refresh(
+            next,
+            cluster,
+            class.as_deref(),
+            rollouts.iter().map(AsRef::as_ref),
+            now(),
+        );
         if next.name.is_none()
             || previous.is_some_and(|class| class.effective_spec == next.effective_spec)
         {

@@ -1,7 +1,9 @@
 //! Advances the rollouts of a class.
 
 use guestcluster_api::{GuestCluster, GuestClusterClass};
-use guestcluster_planner::class::rollout::{InfraVersions, Input, is_finished, plan};
+use guestcluster_planner::class::rollout::{
+    InfraVersions, Input, is_finished, is_refresh_due, plan,
+};
 use guestcluster_shell::clock::now;
 use guestcluster_shell::events::{EventRecord, Severity};
 use kube::Api;
@@ -18,8 +20,11 @@ impl Reconcile<'_> {
     ) -> Result<bool, Error> {
         let stores = &self.context.stores;
         let mut rollouts = stores.rollouts.all();
-        rollouts
-            .retain(|rollout| *rollout.spec.class_name == *self.key.name && !is_finished(rollout));
+        rollouts.retain(|rollout| {
+            *rollout.spec.class_name == *self.key.name
+                && (!is_finished(rollout)
+                    || class.is_some_and(|class| is_refresh_due(rollout, class, guests, now())))
+        });
         for rollout in rollouts.iter().map(AsRef::as_ref) {
             let infra = &self.infra_versions().await?;
             let status = plan(&Input {

@@ -1,5 +1,7 @@
 //! Gathers the inputs of class admission from the stores.
 
+use std::sync::Arc;
+
 use guestcluster_api::class::AppliedClass;
 use guestcluster_api::{GuestCluster, GuestClusterClass, labels, names};
 use guestcluster_planner::class::{self, Admission, tenant_of};
@@ -17,6 +19,11 @@ impl Stores {
             .namespaces
             .get(&NamespacedName::new("", &cluster.namespace()?))?;
         Some(namespace.metadata.clone())
+    }
+
+    pub(crate) fn class_of(&self, applied: &AppliedClass) -> Option<Arc<GuestClusterClass>> {
+        self.classes
+            .get(&NamespacedName::new("", applied.name.as_ref()?))
     }
 
     /// Returns the guest's next `status.class`. If `update` holds, it gets the current revision.

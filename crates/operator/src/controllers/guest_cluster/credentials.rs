@@ -37,6 +37,11 @@ pub(super) async fn execute(
                 })
                 .await
         }
+        CredentialsAction::UnbindGroups(allowed) => {
+            guest
+                .write(state, async |api| api.unbind_groups(allowed).await)
+                .await
+        }
         CredentialsAction::RotateKeys(keys) => rotate(credentials, *keys, key.as_ref()).await,
         CredentialsAction::PublishKeys(keys) => {
             let secrets = KeySecrets::read(credentials).await?;

@@ -199,6 +199,7 @@ fn severity(
         ConditionType::BackupHealthy
         | ConditionType::StorageSpread
         | ConditionType::MtuVerified
+        | ConditionType::NodesHealthy
         | ConditionType::InSync => match (was, &*after.status) {
             (_, "False") => Severity::Warning,
             ("False", "True") => Severity::Normal,

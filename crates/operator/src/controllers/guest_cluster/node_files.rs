@@ -37,7 +37,13 @@ pub(super) async fn check_user_data(
         let mut known = Contents::new();
         for pool in &desired.pools {
             match options_with(infra, desired, pool, None, &mut known).await {
-                Ok(Ok(_)) => drop(state.user_data_errors.remove(&pool.name)),
+                Ok(Ok(options)) => {
+                    state.user_data_errors.remove(&pool.name);
+                    let digest = render::files_digest(pool, &options.files);
+                    state
+                        .files_digests
+                        .extend(digest.map(|digest| (pool.name.clone(), digest)));
+                }
                 Ok(Err(reason)) => {
                     state.user_data_errors.insert(pool.name.clone(), reason);
                 }

@@ -55,6 +55,8 @@ pub struct ClusterState {
     pub failed_writes: FailedWrites,
     /// Why user-data cannot be rendered, by pool.
     pub user_data_errors: BTreeMap<String, String>,
+    /// The digest of the files from Secrets and ConfigMaps, by pool.
+    pub files_digests: BTreeMap<String, String>,
     /// For which generation of the spec that was checked, and when.
     pub user_data_checked: Option<(i64, Instant)>,
     /// NetworkAttachmentDefinitions by `namespace/name`, with the time they were read.

@@ -129,6 +129,12 @@ impl<'a> Assembler<'_, 'a> {
             waits_for_host: vmi.is_some() && !has_live_host && !self.replacement_fits(name, pool),
             is_cut_off: (!control_plane && observed.is_endpoint_down())
                 || observed.is_endpoint_closed(),
+            is_unreachable: control_plane
+                && matches!(
+                    observed.guest,
+                    crate::model::observed::Probe::Unreachable(_)
+                )
+                && observed.vms.get(name).is_some_and(|vm| vm.ready),
             never_started: false,
             waits_to_start: false,
         };

@@ -52,13 +52,23 @@ impl MachineView<'_> {
     /// Describes the phase and any problem, such as `prod-cp-1 is creating (ErrImagePull)`.
     pub fn state(&self) -> String {
         let phase = self.phase().as_str().to_lowercase();
-        let waits = self.is_waiting() && self.phase() == Phase::Booting;
-        let wait = || waits.then(|| "waiting for its turn to join".to_owned());
         let problem = self
             .problem()
-            .or_else(wait)
+            .or_else(|| self.boot_wait().map(str::to_owned))
             .map(|reason| format!(" ({reason})"));
         format!("{} is {phase}{}", self.name, problem.unwrap_or_default())
+    }
+
+    fn boot_wait(&self) -> Option<&'static str> {
+        match self.phase() {
+            Phase::Booting if self.is_waiting() => Some("waiting for its turn to join"),
+            Phase::Booting
+                if self.is_unreachable && self.boot_age > SignedDuration::from_mins(1) =>
+            {
+                Some("its API server is ready, but does not answer the operator")
+            }
+            _ => None,
+        }
     }
 
     /// Quotes why the machine still waits although its turn has come.

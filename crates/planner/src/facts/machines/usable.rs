@@ -25,6 +25,16 @@ impl MachineView<'_> {
                 .is_some_and(|(reported, placed)| reported < placed)
     }
 
+    /// Returns the UID of its latest VMI, unless that is its first.
+    pub(crate) fn later_instance(&self) -> Option<&String> {
+        let previous = self.previous?;
+        let first = previous.boot_instance.as_ref()?;
+        let current = self.instance.map(|vmi| &vmi.meta.uid);
+        current
+            .or(previous.instance.as_ref())
+            .filter(|uid| *uid != first)
+    }
+
     /// Returns whether it is ready, and is neither shutting down nor on a dead host.
     pub(crate) fn is_up(&self) -> bool {
         self.vm.is_some_and(|vm| !vm.meta.deleting)

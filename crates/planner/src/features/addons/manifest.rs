@@ -37,6 +37,7 @@ const SERVER_METADATA: [&str; 5] = [
 pub type Files = BTreeMap<String, Vec<u8>>;
 
 /// One object to apply. Not `Debug`, because it may be a Secret.
+#[derive(Clone)]
 pub struct Manifest {
     /// The object, with its namespace as written.
     pub id: ObjectId,

@@ -7,10 +7,10 @@ use kube::ResourceExt;
 
 use super::has_passed;
 use super::history::History;
-use super::schedule::Schedule;
 use super::storage::Storage;
 use crate::facts::mode;
 use crate::model::backup::{BackupState, TIMEOUT};
+use crate::model::schedule::Schedule;
 use crate::model::time::after;
 
 /// Returns the state of a guest that has `spec.backup`.

@@ -6,11 +6,11 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 
 use super::history::{Entry, History};
-use super::schedule::Schedule;
 use super::storage::Storage;
 use super::task::{self, Task};
 use super::{Input, RETRY_AFTER, SCHEDULE, Step, UPGRADE, has_passed, remove, start};
 use crate::model::desired::Identity;
+use crate::model::schedule::Schedule;
 
 /// How long the first backup waits for a new guest to become Ready.
 const STARTUP_GRACE: SignedDuration = SignedDuration::from_mins(30);

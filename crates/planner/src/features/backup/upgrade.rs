@@ -2,11 +2,14 @@
 
 use guestcluster_api::Reason;
 
-use crate::facts::Context;
+use crate::facts::{Context, window};
 use crate::lifecycle::{Flow, PlanBuilder};
 
 /// The backup controller takes a backup when this blocker appears in status.
 pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    if window::defers_control_plane(context) {
+        return Flow::Next;
+    }
     let mut blockers = context.creation_blockers.values();
     if let Some(blocker) = blockers.find(|blocker| blocker.reason == Reason::AwaitingBackup) {
         plan.block_once(blocker.clone());

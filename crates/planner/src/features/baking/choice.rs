@@ -6,7 +6,7 @@ use k8s_openapi::jiff::Timestamp;
 
 use crate::facts::baking::progress;
 use crate::facts::images::Images;
-use crate::model::baking::{before_upgrade, fits_all, is_restoring, predates};
+use crate::model::baking::{baked_at, before_upgrade, fits_all, is_restoring, predates};
 use crate::model::desired::{Desired, Pool};
 use crate::model::observed::Observed;
 use crate::model::version::parse_version;
@@ -59,6 +59,17 @@ pub(crate) fn statuses(
     (images, next.or(next_restored).cloned().map(Box::new))
 }
 
+/// Returns `status.nodeImageTime`.
+pub(crate) fn oldest_in_use(observed: &Observed) -> Option<Timestamp> {
+    let disks = observed
+        .disks
+        .values()
+        .filter(|disk| disk.meta.machine.is_some());
+    disks
+        .filter_map(|disk| baked_at(disk.node_image.as_ref()?))
+        .min()
+}
+
 fn has_clone(observed: &Observed, image: &NodeImageStatus) -> bool {
     let mut disks = observed.disks.values();
     disks.any(|disk| disk.node_image.as_ref() == Some(&image.name))
@@ -102,12 +113,17 @@ impl<'a> Chooser<'a> {
             && !self.observed.node_images.baked.contains(current)
             && !predates(&current.name, self.desired.rollout_after, self.now)
             && !self.serves(current).contains(&false);
+        let is_deferred = current.version != *version
+            && self.desired.defers_upgrade(self.now)
+            && !is_restoring(&self.desired.source.spec, self.previous);
         match self
             .best(version, false)
             .filter(|best| *best != current && !has_copies)
         {
             Some(best)
-                if (self.serves(best).into_iter().zip(served)).all(|(new, old)| new || !old) =>
+                if !is_deferred
+                    && (self.serves(best).into_iter().zip(served))
+                        .all(|(new, old)| new || !old) =>
             {
                 (Some(best), None)
             }

@@ -57,6 +57,14 @@ fn awaited(images: Images<'_>) -> Blocker {
     blocker.unwrap_or_else(|| baking::progress(images.observed, images.desired.requested_version()))
 }
 
+fn requester(facts: &Facts<'_>) -> &'static str {
+    if facts.desired.own_rollout_after() == facts.desired.rollout_after {
+        "spec.rolloutAfter"
+    } else {
+        "The class's imageRefresh"
+    }
+}
+
 /// Reports a rollout that waits for its image.
 pub(crate) fn refresh(facts: &Facts<'_>) -> Option<Verdict> {
     let (reason, need) = match facts.desired.awaited_version() {
@@ -69,7 +77,7 @@ pub(crate) fn refresh(facts: &Facts<'_>) -> Option<Verdict> {
         ),
         None if baking::awaits_fresh_image(facts.desired, facts.now) => (
             Reason::ImagePending,
-            "spec.rolloutAfter needs a fresh node image".to_owned(),
+            format!("{} needs a fresh node image", requester(facts)),
         ),
         None => return None,
     };

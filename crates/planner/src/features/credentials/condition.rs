@@ -5,10 +5,11 @@ use guestcluster_api::status::CredentialsStatus;
 use guestcluster_api::{GuestClusterStatus, Reason, names};
 use k8s_openapi::jiff::SignedDuration;
 
-use super::revocation;
+use super::{groups, revocation};
 use crate::facts::rotation;
-use crate::facts::verdict::{Facts, Verdict, blocked_by, no, yes};
+use crate::facts::verdict::{Facts, Verdict, blocked_by, no, unknown, yes};
 use crate::lifecycle::record::Revocations;
+use crate::model::access::is_provider_removed;
 use crate::model::desired::Desired;
 use crate::model::observed::Observed;
 
@@ -41,17 +42,32 @@ pub(crate) fn status(
 
 pub(crate) fn is_in_use(facts: &Facts<'_>) -> bool {
     facts.desired.credentials != Credentials::default()
+        || facts.status.access.is_some()
         || facts.desired.source.has_held_rotation
         || rotation::keys(facts.desired, facts.observed).serial > 0
 }
 
+fn withdrawal(facts: &Facts<'_>) -> Option<Verdict> {
+    let (desired, observed, status) = (facts.desired, facts.observed, facts.status);
+    let is_removed = desired.source.has_held_provider_removal
+        || is_provider_removed(&desired.control_plane, status);
+    let rollout = is_removed
+        .then_some("the replacement of the API servers that accept the removed identity provider");
+    if let Some(cause) = revocation::pending(desired, observed, status).or(rollout) {
+        let message = format!("The revocation is waiting for {cause}");
+        return Some(no(Reason::Revoking, message));
+    }
+    let is_unread =
+        status.access.is_some() && groups::has_withdrawn(desired, observed, status).is_none();
+    let message = "The group bindings are checked once the guest's API responds";
+    let has_guest = status.initialised || observed.predecessor.is_some();
+    (is_unread && has_guest).then(|| unknown(Reason::Pending, message))
+}
+
 pub(crate) fn up_to_date(facts: &Facts<'_>) -> Verdict {
     let (desired, observed) = (facts.desired, facts.observed);
-    if let Some(cause) = revocation::pending(desired, observed, facts.status) {
-        return no(
-            Reason::Revoking,
-            format!("The revocation is waiting for {cause}"),
-        );
+    if let Some(verdict) = withdrawal(facts) {
+        return verdict;
     }
     if desired.source.has_held_rotation {
         return no(
@@ -128,7 +144,7 @@ pub(crate) fn problem(facts: &Facts<'_>) -> Option<Verdict> {
 /// Returns EndpointReady while a control plane runs behind a closed endpoint.
 pub(crate) fn closed_endpoint(facts: &Facts<'_>) -> Option<Verdict> {
     let message = "The endpoint Service has no backends until the operator has unbound the revoked \
-                   kubeconfigs, which it does not do while the guest is paused or being deleted";
+                   kubeconfigs and groups, which it does not do while the guest is paused or being deleted";
     (facts.observed.is_endpoint_closed() && facts.observed.guest.known().is_some())
         .then(|| no(Reason::Revoking, message))
 }

@@ -1,19 +1,24 @@
-//! Revokes kubeconfigs by changing the group that their certificates need.
+//! Withdraws access: unbinds removed groups, and revokes kubeconfigs by changing the group that their
+//! certificates need.
 //!
 //! Invariants:
 //! 1. The group depends on the CA Secret's UID and on a count in the lasting record that only grows.
 //!    No reverted spec, repaired Secret or restore brings an earlier one back.
 //! 2. A control plane that may start with an earlier binding gets no traffic from the endpoint
-//!    Service until the current one is applied.
+//!    Service until that is corrected.
+//! 3. This step grants nothing to the groups of the spec, so it needs no valid or accepted one.
 
 use guestcluster_api::labels::{ENDPOINT_CLOSED, ENDPOINT_SERVING, Role};
 use guestcluster_api::operations::Mode;
 use guestcluster_api::{GuestClusterStatus, Reason, names};
 use serde_json::json;
 
+use super::groups;
 use crate::facts::Context;
+use crate::facts::mode::has_stopped_vm;
 use crate::lifecycle::record::Revocations;
 use crate::lifecycle::{Flow, PlanBuilder};
+use crate::manifests::security;
 use crate::model::action::{Action, CredentialsAction, Kind, VersionedRef};
 use crate::model::desired::Desired;
 use crate::model::digest::digest;
@@ -80,6 +85,20 @@ pub(super) fn pending(
     observed: &Observed,
     status: &GuestClusterStatus,
 ) -> Option<&'static str> {
+    pending_kubeconfigs(desired, observed, status).or_else(|| {
+        let cause = match observed.guest.known() {
+            Some(_) => "the removed groups to be unbound",
+            None => "the guest's API to respond",
+        };
+        groups::has_withdrawn(desired, observed, status)?.then_some(cause)
+    })
+}
+
+fn pending_kubeconfigs(
+    desired: &Desired,
+    observed: &Observed,
+    status: &GuestClusterStatus,
+) -> Option<&'static str> {
     let (name, recorded) = (
         &desired.identity.name,
         Revocations::of(desired, observed, status),
@@ -126,9 +145,9 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         && context.machines.values().any(|m| {
             m.role == Role::ControlPlane && !m.is_stopped() && m.vm.is_some_and(|vm| vm.ready)
         });
-    let (is_closed, bind) = (observed.is_endpoint_closed(), binding(&group));
+    let is_closed = observed.is_endpoint_closed();
     if !(is_closed || is_serving)
-        && (pending.is_some() || may_rewind(context))
+        && (pending.is_some() || may_start_with_old_bindings(context))
         && let Some(close) = toggle_endpoint(desired, observed)
     {
         let is_rejected = observed.rejections.contains_key(&close.id());
@@ -138,31 +157,35 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     let Some(guest) = observed.guest.known() else {
         return Flow::Next;
     };
-    if is_closed
-        && is_serving
-        && let Some(open) = toggle_endpoint(desired, observed)
-    {
-        // The probe may be of the previous control plane, so the binding is applied in any case.
-        let is_rejected = observed.rejections.contains_key(&bind.id());
-        let mut actions = [bind, open];
-        // What rejects it may be a webhook whose Pods need the endpoint in order to start.
-        if is_rejected {
-            actions.reverse();
-        }
-        plan.inner.actions.extend(actions);
-    } else if guest.admin_group.as_ref() != Some(&group) {
-        plan.push(bind);
-    }
+    let open = toggle_endpoint(desired, observed).filter(|_| is_closed && is_serving);
+    // Before the endpoint opens, the probe may be of the previous control plane.
+    let binds = open.is_some() || guest.admin_group.as_ref() != Some(&group);
+    let unbinds = open.is_some() || groups::has_withdrawn(desired, observed, status) == Some(true);
+    let unbind = || Action::Credentials(CredentialsAction::UnbindGroups(security::grants(desired)));
+    let writes = binds.then(|| binding(&group)).into_iter();
+    let (rejected, others): (Vec<_>, Vec<_>) = writes
+        .chain(unbinds.then(unbind))
+        .partition(|write| observed.rejections.contains_key(&write.id()));
+    // What rejects a write may be a webhook whose Pods need the endpoint in order to start.
+    plan.inner
+        .actions
+        .extend(others.into_iter().chain(open).chain(rejected));
     Flow::Next
 }
 
-/// Returns whether a restore is about to serve data that may bind a revoked group. A recreated guest
-/// does not know what was revoked after its backup.
-fn may_rewind(context: &Context<'_>) -> bool {
-    let desired = context.desired;
-    matches!(context.mode(), Mode::Switching | Mode::Rebuilding)
-        && (desired.identity.taken_back_by.is_some()
-            || Revocations::of(desired, context.observed, context.previous).count > 0)
+/// Returns whether a restore or a resume is about to serve data with unknown bindings. A guest that
+/// was recreated or taken back does not know what was withdrawn before.
+fn may_start_with_old_bindings(context: &Context<'_>) -> bool {
+    let (desired, observed, status) = (context.desired, context.observed, context.previous);
+    let may_have_groups =
+        desired.identity.taken_back_by.is_some() || groups::is_in_use(desired, status);
+    if matches!(context.mode(), Mode::Switching | Mode::Rebuilding) {
+        return may_have_groups || Revocations::of(desired, observed, status).count > 0;
+    }
+    may_have_groups
+        && (has_stopped_vm(observed) || status.access.is_some())
+        && context.initialised
+        && groups::has_withdrawn(desired, observed, status).is_none()
 }
 
 fn binding(group: &str) -> Action {

@@ -7,6 +7,7 @@ use crate::facts::drift::is_enforced;
 use crate::facts::machines::{MachineView, Phase};
 use crate::facts::node_update::update;
 use crate::facts::verdict::{Facts, Verdict, no, unknown, yes};
+use crate::manifests::template_hashes;
 use crate::model::address;
 use crate::model::drift::{Managed, State};
 use crate::model::node_update::{format_taint, is_startup_taint};
@@ -29,6 +30,7 @@ pub(crate) fn in_sync(facts: &Facts<'_>) -> Verdict {
     let mut all = objects
         .chain(ignored_host(facts))
         .chain(missing_references(facts))
+        .chain(old_files(facts))
         .chain(machines);
     let mut listed: Vec<_> = all.by_ref().take(MAX_LISTED).collect();
     if let more @ 1.. = all.count() {
@@ -114,6 +116,29 @@ fn missing_references<'a>(facts: &Facts<'a>) -> impl Iterator<Item = String> + '
     });
     let is_running = facts.status.initialised;
     files.chain(networks).filter(move |_| is_running)
+}
+
+/// A machine of another template has other files, and is replaced anyway.
+fn old_files(facts: &Facts<'_>) -> Option<String> {
+    let mut old = facts.machines.values().filter_map(|machine| {
+        let own = machine.user_data?.files_digest.as_ref()?;
+        facts
+            .observed
+            .files_digests
+            .get(&machine.pool)
+            .filter(|current| *current != own)?;
+        let hashes = template_hashes(facts.desired, facts.desired.pool(&machine.pool)?);
+        hashes
+            .contains(machine.vm?.template_hash.as_ref()?)
+            .then_some(&machine.name)
+    });
+    let machines = match (old.next()?, old.count()) {
+        (first, 0) => format!("{first} holds"),
+        (first, more) => format!("{first} and {more} more hold"),
+    };
+    Some(format!(
+        "{machines} an old copy of a Secret or ConfigMap in node.files: set spec.rolloutAfter to deliver the change"
+    ))
 }
 
 fn missing_taint(facts: &Facts<'_>, machine: &MachineView<'_>) -> Option<String> {

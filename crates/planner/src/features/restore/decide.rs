@@ -7,6 +7,7 @@
 //! 4. Old machines are only stopped. They are deleted once the restored guest is ready.
 //! 5. A restore that does not complete leaves the guest as it was.
 
+mod encryption;
 mod failure;
 mod first_machine;
 mod history;
@@ -159,8 +160,7 @@ struct Restore<'a> {
 
 impl Restore<'_> {
     fn stop_old_machines(&mut self) -> Flow {
-        self.set_run_strategy(HALTED);
-        if self.are_off(&self.status.replaced_machines) && self.switch_volumes(Data::New) {
+        if self.halt_old_machines() && self.switch_volumes(Data::New) {
             return self.enter(RestorePhase::Restoring);
         }
         self.create_first_machine(self.context);
@@ -170,7 +170,10 @@ impl Restore<'_> {
 
     /// `provision` creates the machine, because the guest is not initialised.
     fn start_first_machine(&mut self) -> Flow {
-        self.set_run_strategy(HALTED);
+        // Without the admission policy, a user can start one.
+        if !self.halt_old_machines() {
+            return Flow::Stop;
+        }
         if self.context.initialised {
             // The new Node may have the Pod CIDR of one that the snapshot lacks. A flannel that knew
             // that one would delete the route after adding it.

@@ -19,7 +19,9 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     let Some(requests) = &context.observed.security.requests else {
         return Flow::Next;
     };
-    let pending = requests.iter().filter(|request| !request.approved);
+    let pending = requests
+        .iter()
+        .filter(|request| !request.approved && request.denial.is_none());
     let mut answers: Vec<_> = pending
         .filter_map(|request| answer(context, request))
         .collect();
@@ -61,6 +63,18 @@ fn answer(context: &Context<'_>, request: &CertificateRequest) -> Option<Securit
         None => SecurityAction::Approve(request.clone()),
         Some(cause) => SecurityAction::Deny(request.clone(), cause),
     })
+}
+
+/// Returns why the kubelet's latest request gets no certificate. It asks again about twice a minute.
+pub(crate) fn denial(machine: &MachineView<'_>, requests: &[CertificateRequest]) -> Option<String> {
+    machine.live_vmi()?.address.as_ref()?;
+    let own = requests
+        .iter()
+        .filter(|request| request.node.as_ref() == Some(&machine.name));
+    let latest = own
+        .max_by_key(|request| (request.created, request.approved))
+        .filter(|request| !request.approved)?;
+    latest.denial.clone().or_else(|| objection(machine, latest))
 }
 
 /// The signer checks the usages.

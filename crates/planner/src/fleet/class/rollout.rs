@@ -5,19 +5,20 @@
 
 mod gates;
 mod progress;
-
-use std::collections::BTreeMap;
+pub(crate) mod refresh;
 
 use guestcluster_api::rollout::{
     GuestClusterRolloutStatus, GuestProgress, GuestState, RolloutPhase, qualified_name,
 };
 use guestcluster_api::{ConditionType, GuestCluster, GuestClusterClass, GuestClusterRollout};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::status::has_revision;
+use crate::fleet::upkeep::image_time;
 use crate::model::condition::new_condition;
 use crate::model::time::after;
-use progress::Member;
+use progress::{Member, members};
 
 pub use gates::InfraVersions;
 
@@ -45,19 +46,27 @@ pub fn releases(
     class: &GuestClusterClass,
     guest: &GuestCluster,
 ) -> bool {
+    !has_revision(guest, &class.spec.revision) && has_turn(rollout, class, guest)
+}
+
+fn has_turn(
+    rollout: &GuestClusterRollout,
+    class: &GuestClusterClass,
+    guest: &GuestCluster,
+) -> bool {
     let (revision, name) = (&class.spec.revision, qualified_name(guest));
     let is_released = |entry: &GuestProgress| {
         entry.name == name && entry.wave.is_some() && entry.state != GuestState::Updated
     };
     class.metadata.name.as_ref() == Some(&rollout.spec.class_name)
         && rollout.spec.revision == *revision
-        && !has_revision(guest, revision)
         && rollout.status.as_ref().is_some_and(|status| {
             status.revision.as_ref() == Some(revision) && status.guests.iter().any(is_released)
         })
 }
 
-/// Returns whether the rollout has completed. It then stays unchanged until its spec is edited.
+/// Returns whether the rollout has completed. It then stays unchanged until its spec is edited,
+/// or an image refresh is due.
 pub fn is_finished(rollout: &GuestClusterRollout) -> bool {
     rollout.status.as_ref().is_some_and(|status| {
         status.phase == RolloutPhase::Completed
@@ -69,8 +78,18 @@ pub fn is_finished(rollout: &GuestClusterRollout) -> bool {
 pub fn plan(input: &Input<'_>) -> GuestClusterRolloutStatus {
     let mut status = input.rollout.status.clone().unwrap_or_default();
     let (phase, message) = gates::class(input).unwrap_or_else(|| {
-        let mut members = members(input, &status);
-        let failed = failed_and_gone(input, &status);
+        let cutoff = input
+            .class
+            .and_then(|class| refresh::cutoff(input.rollout, class, input.guests, input.now));
+        let continues = status.revision.as_ref() == Some(&input.rollout.spec.revision)
+            && refresh::recorded(&status) == cutoff;
+        status.images_after = cutoff.map(Time);
+        let mut members = members(input, &status, continues);
+        let failed = if continues {
+            failed_and_gone(input, &status)
+        } else {
+            Vec::new()
+        };
         let outcome = match failed.first().filter(|_| !input.rollout.spec.paused) {
             Some(entry) => halted(entry),
             None => advance(input, &mut members),
@@ -116,41 +135,13 @@ pub fn plan(input: &Input<'_>) -> GuestClusterRolloutStatus {
     }
 }
 
-/// Returns the selected guests with their current states.
-fn members<'a>(input: &Input<'a>, previous: &GuestClusterRolloutStatus) -> Vec<Member<'a>> {
-    let spec = &input.rollout.spec;
-    let continues = previous.revision.as_ref() == Some(&spec.revision);
-    let entries: BTreeMap<_, _> = previous
-        .guests
-        .iter()
-        .map(|entry| (&entry.name, entry))
-        .collect();
-    let selected = input.guests.iter().filter(|guest| {
-        guest.metadata.deletion_timestamp.is_none() && spec.selector.matches(guest)
-    });
-    let members = selected.filter_map(|&guest| {
-        let name = qualified_name(guest);
-        let entry = match entries.get(&name).copied() {
-            Some(entry) if continues => entry.clone(),
-            Some(entry) if !matches!(entry.state, GuestState::Pending | GuestState::Updated) => {
-                GuestProgress {
-                    name,
-                    state: GuestState::Retrying,
-                    ..GuestProgress::default()
-                }
-            }
-            // New guests start with the revision, and must not keep a rollout from finishing.
-            None if continues && has_revision(guest, &spec.revision) => return None,
-            _ => GuestProgress {
-                name,
-                ..GuestProgress::default()
-            },
-        };
-        let mut member = Member { guest, entry };
-        member.observe(input);
-        Some(member)
-    });
-    members.collect()
+fn selected<'a>(
+    rollout: &'a GuestClusterRollout,
+    guests: &'a [&'a GuestCluster],
+) -> impl Iterator<Item = &'a GuestCluster> {
+    guests.iter().copied().filter(|guest| {
+        guest.metadata.deletion_timestamp.is_none() && rollout.spec.selector.matches(guest)
+    })
 }
 
 fn in_state<'a>(
@@ -187,7 +178,7 @@ fn advance(input: &Input<'_>, members: &mut [Member<'_>]) -> Outcome {
     if let Some(outcome) = in_progress(members).or_else(|| last_wave.and(soaking.clone())) {
         return outcome;
     }
-    if !members.iter().any(Member::is_waiting) {
+    if members.iter().all(|m| m.entry.state == GuestState::Updated) {
         return (
             RolloutPhase::Completed,
             format!(
@@ -213,25 +204,32 @@ fn advance(input: &Input<'_>, members: &mut [Member<'_>]) -> Outcome {
             spec.waves.size,
             |_| true,
         );
-        in_progress(members).unwrap_or_else(|| {
-            blocked(
-                "Fix the remaining guests, or add them to spec.selector.exclude",
-                members,
-            )
-        })
+        in_progress(members)
+            .or_else(|| awaited_window(members.iter()))
+            .unwrap_or_else(|| {
+                blocked(
+                    "Fix the remaining guests, or add them to spec.selector.exclude",
+                    members,
+                )
+            })
     })
 }
 
 /// Returns `None` if an earlier rollout has already updated the canaries.
 fn start_canaries(input: &Input<'_>, members: &mut [Member<'_>]) -> Option<Outcome> {
     let spec = &input.rollout.spec;
-    let is_canary = |member: &Member<'_>| spec.canary_selector.matches(member.guest);
+    let needs_baked = members.iter().any(|member| member.is_behind);
+    let is_canary = |member: &Member<'_>| {
+        spec.canary_selector.matches(member.guest)
+            && (!needs_baked || image_time(member.guest).is_some())
+    };
     start(input, members, 0, spec.canary.size, is_canary);
     if members.iter().any(|m| is_canary(m) && !m.is_waiting()) {
         return in_progress(members);
     }
     let summary = "No guest that matches spec.canarySelector can be updated";
-    Some(blocked(summary, members))
+    awaited_window(members.iter().filter(|m| is_canary(m)))
+        .or_else(|| Some(blocked(summary, members)))
 }
 
 /// Releases up to `size` guests. Blocked ones are passed over, so that no tenant holds up the rest.
@@ -242,9 +240,12 @@ fn start(
     mut size: u32,
     filter: impl Fn(&Member<'_>) -> bool,
 ) {
+    // The oldest image first, in case the next refresh begins before every guest has had its turn.
+    let mut members: Vec<_> = members.iter_mut().collect();
+    members.sort_by_key(|member| image_time(member.guest).filter(|_| member.is_behind));
     for member in members {
         if size > 0 && member.is_waiting() && filter(member) {
-            member.entry.message = member.blocker(input);
+            member.check_start(input);
             if member.entry.message.is_none() {
                 member.enter(GuestState::Updating, input.now);
                 member.entry.wave = Some(wave);
@@ -259,14 +260,24 @@ fn in_progress(members: &[Member<'_>]) -> Option<Outcome> {
         return Some(halted(entry));
     }
     let names: Vec<_> = in_state(members, GuestState::Updating)
+        .filter(|entry| entry.since.is_some())
         .map(|entry| entry.name.as_str())
         .collect();
-    (!names.is_empty()).then(|| {
-        (
-            RolloutPhase::Updating,
-            format!("Updating {}", names.join(", ")),
-        )
-    })
+    (!names.is_empty())
+        .then(|| {
+            (
+                RolloutPhase::Updating,
+                format!("Updating {}", names.join(", ")),
+            )
+        })
+        // Only a canary holds the others up while its own window is closed.
+        .or_else(|| awaited_window(members.iter().filter(|m| m.entry.wave == Some(0))))
+}
+
+fn awaited_window<'a>(mut members: impl Iterator<Item = &'a Member<'a>>) -> Option<Outcome> {
+    let entry = &members.find(|member| member.awaits_window)?.entry;
+    let message = format!("{}: {}", entry.name, entry.message.as_ref()?);
+    Some((RolloutPhase::WaitingForWindow, message))
 }
 
 /// The soak starts again whenever a guest recovers.
@@ -321,7 +332,6 @@ fn failed_and_gone(input: &Input<'_>, previous: &GuestClusterRolloutStatus) -> V
     };
     let stays = |entry: &&GuestProgress| {
         entry.state == GuestState::Unhealthy
-            && previous.revision.as_ref() == Some(&spec.revision)
             && !spec.selector.exclude.contains(&entry.name)
             && !exists(&entry.name)
     };

@@ -41,12 +41,16 @@ pub fn class_status(
     guests: &[&GuestCluster],
     now: Timestamp,
 ) -> GuestClusterClassStatus {
+    let refresh = match class.spec.image_refresh {
+        Some(_) => ". imageRefresh takes effect through a GuestClusterRollout of that revision",
+        None => "",
+    };
     let (ready, stalled, reason, message) = match validate(&class.spec) {
         Ok(()) => (
             "True",
             "False",
             Reason::Available,
-            format!("New guests get revision {}", class.spec.revision),
+            format!("New guests get revision {}{refresh}", class.spec.revision),
         ),
         Err(error) => ("False", "True", Reason::InvalidSpec, error),
     };

@@ -61,6 +61,7 @@ pub fn eviction_status(status: &GuestClusterStatus, machine: &str) -> EvictionSt
     };
     let blocker = with_reason(ConditionType::Remediating, Reason::QuorumLost)
         .or_else(|| with_reason(ConditionType::Stalled, Reason::InvalidSpec))
+        .or_else(|| with_reason(ConditionType::Stalled, Reason::SettingsMissing))
         .or_else(|| with_reason(ConditionType::Stalled, Reason::Protected));
     if let Some(blocker) = blocker {
         return EvictionStatus::Stays(blocker.message.clone());

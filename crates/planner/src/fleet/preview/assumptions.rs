@@ -20,6 +20,8 @@ use crate::model::observed::{Observed, Probe, Service};
 pub(super) fn start(change: &Change<'_>, now: Timestamp) -> (Desired, State) {
     let current = change.current.unwrap_or(change.desired);
     let mut desired = change.desired.clone();
+    // The steps are those of the next maintenance window.
+    desired.source.requests.open_until = Some(Timestamp::MAX.to_string());
     let mut state = State {
         observed: Observed {
             guest: Probe::NotAsked,

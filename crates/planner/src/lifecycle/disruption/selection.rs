@@ -3,7 +3,9 @@
 use guestcluster_api::labels::Role;
 use guestcluster_api::names;
 
-use super::{Disruption, colocation, disruptable, has_started, is_disruptable, remediation};
+use super::{
+    Disruption, colocation, disruptable, has_started, is_disruptable, remediation, restart,
+};
 use crate::facts::availability::Budget;
 use crate::facts::eviction::{self, is_displaced};
 use crate::facts::machines::{MachineView, Phase};
@@ -38,7 +40,7 @@ pub(super) fn next_urgent<'c, 'a>(
 }
 
 /// Selects the next control-plane machine. The priority is: urgent removals, eviction, co-location,
-/// then rollout and scale-down.
+/// a restart, then rollout and scale-down.
 pub(super) fn next_member<'c, 'a>(
     context: &'c Context<'a>,
     plan: &mut PlanBuilder,
@@ -62,6 +64,8 @@ pub(super) fn next_member<'c, 'a>(
     } else {
         evicted
     };
+    let restart = restart::next(context, plan, role, relocation.is_some());
+    let relocation = relocation.or(restart.map(|machine| (machine, DisruptionReason::Restart)));
     // A two-member etcd cannot lose a member even briefly. Get to one or three members first.
     match (relocation, planned) {
         (Some((machine, _)), Some(planned)) if !quorum::may_move(context, machine) => Some(planned),
@@ -121,6 +125,11 @@ fn next_in_pool<'c, 'a>(
             is_removable(context, m, reason) && (reason == DisruptionReason::Surplus || outdated(m))
         })
         .collect();
+    if reason == DisruptionReason::Surplus
+        && let Some(newest) = abandoned_replacement(context, pool)
+    {
+        candidates.retain(|m| m.name == newest.name);
+    }
     // A machine that was selected earlier would wait forever for a replacement from a bad spec.
     let is_bad_replacement = |m: &&MachineView<'_>| outdated(m) && never_became_ready(m);
     if reason == DisruptionReason::Outdated
@@ -138,8 +147,9 @@ fn next_in_pool<'c, 'a>(
         let crowding = std::cmp::Reverse(spread::crowding(context, pool, m));
         (
             !is_displaced(context, m),
+            !context.desired.asks_to_replace(&m.name),
             preference(m),
-            !outdated(m),
+            !(outdated(m) || context.is_deferred(m)),
             crowding,
         )
     })?;
@@ -148,6 +158,25 @@ fn next_in_pool<'c, 'a>(
         reason => reason,
     };
     Some(Disruption { machine, reason })
+}
+
+/// Returns the new machine of a replacement that was cancelled, was cut short by a freeze, or whose
+/// old machine must stay. It goes in place of a machine that has data.
+fn abandoned_replacement<'c, 'a>(
+    context: &'c Context<'a>,
+    pool: &Pool,
+) -> Option<&'c MachineView<'a>> {
+    // Includes the machines that are being evicted, which may be either of the two.
+    let machines = context.members(&pool.name);
+    let is_held = |m: &MachineView<'_>| m.is_held_by_user() || m.is_unmanaged();
+    let removable = machines.iter().filter(|m| !is_held(m));
+    let newest = *removable.max_by_key(|m| m.ordinal)?;
+    let stays = |m: &&MachineView<'_>| {
+        let was_requested = m.previous.is_some_and(|p| p.replacement_requested);
+        (was_requested && (is_held(m) || !context.desired.asks_to_replace(&m.name)))
+            || (context.is_deferred(m) && !newest.joined_before())
+    };
+    machines.iter().any(stays).then_some(newest)
 }
 
 fn never_became_ready(machine: &MachineView<'_>) -> bool {

@@ -95,8 +95,9 @@ fn run_steps(
     if machine.is_waiting() && machine.asked {
         return take_down_waiting(context, plan, disruption, cause);
     }
+    let moves = reason.is_temporary() && reason != DisruptionReason::Restart;
     // A live migration drains no Node, so only etcd has a say while the guest API is unreachable.
-    if reason.is_temporary()
+    if moves
         && context.observed.guest.known().is_none()
         && forced::quorum_blocker(context, machine).is_none()
         && wait_for_other_disruptions(context, machine).is_ok()
@@ -112,18 +113,23 @@ fn run_steps(
     }
     wait_for_other_disruptions(context, machine)?;
     let may_wait = !super::has_started(context, machine) && !eviction::is_forced(context, machine);
-    if let Some(cause) = latency::blocker(context).filter(|_| reason.is_temporary() && may_wait) {
+    if let Some(cause) = latency::blocker(context).filter(|_| moves && may_wait) {
         return Err(Wait::For(cause));
     }
     ensure_replaceable(context, plan, disruption)?;
-    if reason.is_temporary() {
+    if moves {
         live_migration::step(context, plan, machine)?;
+    }
+    if reason.is_temporary() {
         // A console that cannot be read must not hold up a drain for long.
         let is_busy = machine.runs_post_commands(context.desired, context.now);
         if may_wait && is_busy.unwrap_or(machine.boot_age < SignedDuration::from_mins(2)) {
             return Err(Wait::For("its postKubeadmCommands to finish".to_owned()));
         }
-        if may_wait && let Some(cause) = Budget::new(context).restart_blocker(machine) {
+        if moves
+            && may_wait
+            && let Some(cause) = Budget::new(context).restart_blocker(machine)
+        {
             plan.inner.held_evictions.push(machine.name.clone());
             return Err(Wait::For(cause));
         }
@@ -149,7 +155,7 @@ fn take_down(
 ) {
     match (machine.vm, machine.instance) {
         _ if plan.has_disruption() => {}
-        // KubeVirt creates a new VMI, which is scheduled on another host.
+        // KubeVirt creates a new VMI, which is scheduled anew.
         (_, Some(vmi)) if reason.is_temporary() => {
             plan.delete(Kind::Instance, &machine.name, &vmi.meta, cause);
         }

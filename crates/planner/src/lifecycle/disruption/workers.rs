@@ -3,7 +3,7 @@
 use guestcluster_api::labels::Role;
 use k8s_openapi::jiff::SignedDuration;
 
-use super::{Disruption, disruptable, has_started, selection};
+use super::{Disruption, disruptable, has_started, restart, selection};
 use crate::facts::Context;
 use crate::facts::availability::{Budget, max_drains};
 use crate::facts::machines::MachineView;
@@ -24,7 +24,7 @@ struct Selection<'c, 'a> {
     selected: Vec<Disruption<'c, 'a>>,
 }
 
-/// Selects workers by priority: an urgent removal, evictions, then rollouts and scale-downs.
+/// Selects workers by priority: an urgent removal, evictions, a restart, then rollouts and scale-downs.
 pub(super) fn select<'c, 'a>(
     context: &'c Context<'a>,
     plan: &mut PlanBuilder,
@@ -38,6 +38,11 @@ pub(super) fn select<'c, 'a>(
     if urgent.is_some() {
         // They may need the room that it frees, and keep their share of the budget meanwhile.
         selection.selected.truncate(1);
+    }
+    let is_busy = !selection.selected.is_empty();
+    if let Some(machine) = restart::next(context, plan, Role::Worker, is_busy) {
+        let reason = DisruptionReason::Restart;
+        selection.add(Disruption { machine, reason });
     }
     if context.may_replace() && context.observed.guest.known().is_some() {
         selection.add_planned(plan);

@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 
 use guestcluster_api::autoscaler::AutoscalingStatus;
 use guestcluster_api::operations::Mode;
-use guestcluster_api::status::{AddressChange, MachineStatus, NodeImageStatus, PoolStatus};
+use guestcluster_api::status::{
+    AddressChange, MachineStatus, NewerSettings, NodeImageStatus, PoolStatus,
+};
 use guestcluster_api::{GuestClusterStatus, names};
 use serde::{Deserialize, Serialize};
 
 use crate::facts::Context;
 use crate::facts::machines::{MachineView, Phase};
+use crate::facts::newer_settings;
 use crate::manifests;
 
 /// The value of the `guestcluster.dev/record` annotation.
@@ -18,6 +21,9 @@ use crate::manifests;
 pub(super) struct Inherited {
     /// Counts the changes of the whole record.
     pub(super) serial: u32,
+    /// Until a recreated guest runs: its backup had no encryption at rest.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) unencrypted: bool,
     /// By pool.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     sizes: BTreeMap<String, AutoscalingStatus>,
@@ -34,11 +40,18 @@ pub(super) struct Inherited {
     template_aliases: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     node_images: Vec<NodeImageStatus>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    default_images: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    newer_settings: Option<Box<NewerSettings>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     address_change: Option<AddressChange>,
     /// While a restore's edit can be reverted.
     #[serde(skip_serializing_if = "Option::is_none")]
     spec_digest: Option<String>,
+    /// `status.access.provider`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    provider: bool,
 }
 
 impl Inherited {
@@ -69,6 +82,7 @@ impl Inherited {
         let control_plane = status.control_plane.machines.iter();
         let mut all = Self {
             serial: self.serial,
+            unencrypted: self.unencrypted && !context.initialised,
             last_ordinals: retired_ordinals(context, &self.last_ordinals),
             drain_timeouts: timeouts
                 .map(|pool| (pool.name.clone(), pool.drain_timeout_seconds))
@@ -78,8 +92,11 @@ impl Inherited {
                 .collect(),
             template_aliases: status.template_aliases.clone(),
             node_images: status.node_images.clone(),
+            default_images: status.default_images.clone(),
+            newer_settings: newer_settings::to_record(context),
             address_change: status.address_change.clone(),
             spec_digest: status.spec_digest.clone().filter(|_| has_edit),
+            provider: status.access.as_ref().is_some_and(|own| own.provider),
             ..Self::sizes(status)
         };
         if !desired.identity.deleting {
@@ -122,7 +139,12 @@ impl Inherited {
                 ..MachineStatus::default()
             });
         }
+        if self.provider {
+            status.access.get_or_insert_default().provider = true;
+        }
         status.node_images = self.node_images;
+        status.default_images = self.default_images;
+        status.newer_settings = self.newer_settings;
         status.address_change = self.address_change;
         status.template_aliases.extend(self.template_aliases);
         status.spec_digest = status.spec_digest.take().or(self.spec_digest);

@@ -82,7 +82,7 @@ fn rules(observed: &Observed) -> Vec<Value> {
 }
 
 fn containers(desired: &Desired, has_snapshots: bool) -> Vec<Value> {
-    let (identity, settings) = (&desired.identity, &desired.settings.csi);
+    let (identity, settings) = (&desired.identity, desired.csi());
     let kubeconfig = sidecar::kubeconfig_path();
     let prefix = format!("{}-pv", identity.name);
     // No cluster UID: a guest that is restored from a backup must recognize its volumes.
@@ -135,7 +135,7 @@ fn containers(desired: &Desired, has_snapshots: bool) -> Vec<Value> {
 
 /// A snapshot is named `<cluster>-snap-<digits>`.
 fn snapshot_containers(desired: &Desired) -> [Value; 2] {
-    let settings = &desired.settings.csi;
+    let settings = desired.csi();
     let names = [
         format!("--snapshot-name-prefix={}-snap", desired.identity.name),
         format!("--snapshot-name-uuid-length={VOLUME_NAME_DIGITS}"),

@@ -41,7 +41,7 @@ pub fn objects(desired: &Desired, observed: &Observed) -> Option<Vec<Value>> {
         "apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": metadata,
         "spec": {
             "selector": { "matchLabels": selector },
-            "template": { "metadata": { "labels": selector }, "spec": node_plugin(&desired.settings.csi) },
+            "template": { "metadata": { "labels": selector }, "spec": node_plugin(&desired.csi()) },
         },
     }));
     objects.extend(allowed_classes(desired).iter().map(storage_class));

@@ -4,10 +4,9 @@ use guestcluster_api::spec::Cni;
 use serde_json::{Value, json};
 
 use crate::manifests::flannel;
+use crate::model::default_images::POLICY_ENGINE;
 use crate::model::desired::Desired;
 
-/// v1.1.1 would cut connections that are older than its Pod: it judges their replies as new ones.
-const IMAGE: &str = "registry.k8s.io/networking/kube-network-policies:v0.8.0";
 const NAME: &str = "guestcluster-network-policies";
 const QUEUE: &str = "98";
 
@@ -59,7 +58,7 @@ fn containers(desired: &Desired) -> Value {
     json!([
         {
             "name": "engine",
-            "image": image.unwrap_or(IMAGE),
+            "image": image.unwrap_or(POLICY_ENGINE.of(desired)),
             "command": ["/bin/netpol"],
             "args": [
                 "--hostname-override=$(NODE)", "--metrics-bind-address=127.0.0.1:0", "--nfqueue-id", QUEUE,

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::object::VersionedRef;
+use crate::model::access::Grants;
 use crate::model::keys::Keys;
 
 /// An action on a guest's credentials.
@@ -26,16 +27,19 @@ pub enum CredentialsAction {
         /// The digest to annotate it with.
         digest: String,
     },
+    /// List the guest's group bindings again, and remove from them every group but these.
+    UnbindGroups(Grants),
 }
 
 impl CredentialsAction {
     pub(crate) const fn kind(&self) -> &'static str {
-        guestcluster_api::variant_name! { self => BindAdmins RotateKeys PublishKeys RetireKeys SetEndpoint }
+        guestcluster_api::variant_name! { self => BindAdmins RotateKeys PublishKeys RetireKeys SetEndpoint UnbindGroups }
     }
 
     pub(crate) const fn subject(&self) -> &'static str {
         match self {
             Self::BindAdmins(_) => "guest ClusterRoleBinding of the administrators",
+            Self::UnbindGroups(_) => "guest ClusterRoleBindings of the groups",
             Self::SetEndpoint { .. } => "selector of the endpoint Service",
             Self::RotateKeys(_) => "CA and key Secrets",
             Self::PublishKeys(_) => "guest ConfigMap cluster-info",

@@ -18,8 +18,8 @@ impl Action {
             | (Self::MintAuthority { .. }, Self::MintKubeconfig { .. } | Self::WriteUserData(_))
             // The kubeconfig records which endpoint is in use.
             | (Self::MintKubeconfig { .. }, Self::MoveEndpoint { .. })
-            // The endpoint opens only to a guest that has the current binding.
-            | (Self::Credentials(CredentialsAction::BindAdmins(_)), Self::Credentials(CredentialsAction::SetEndpoint { .. }))
+            // The endpoint opens only to a guest that has the current bindings.
+            | (Self::Credentials(CredentialsAction::BindAdmins(_) | CredentialsAction::UnbindGroups(_)), Self::Credentials(CredentialsAction::SetEndpoint { .. }))
             // Scrubbing ends the attempts to revoke the token.
             | (Self::DeleteToken { .. }, Self::ScrubUserData { .. }) => true,
             // A worker's kubelet keeps the endpoint that it finds when it joins.

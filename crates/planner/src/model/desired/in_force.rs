@@ -1,16 +1,20 @@
 //! Decides which spec a guest runs. Everything that reads a GuestCluster does so after [`put_in_force`].
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use guestcluster_api::restore::{Edit, RestorePhase};
 use guestcluster_api::status::NodeImageStatus;
 use guestcluster_api::{GuestCluster, GuestClusterSpec};
+use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
 
 use super::pool::Pool;
+use super::requests::Requests;
 use super::{Desired, Settings, SpecErrors};
-use crate::model::{baking, digest};
+use crate::model::newer_settings::Usage;
+use crate::model::{access, baking, digest};
 
 /// Replaces `spec` with the one that its class has accepted, and without an edit that waits for a
 /// restore. Never write the result back.
@@ -37,7 +41,10 @@ fn before_edit(cluster: &GuestCluster) -> Option<GuestClusterSpec> {
     } else {
         reverted.with_operations_of(spec)
     };
-    before.rollout_after = rollout_after;
+    before.rollout_after = match cluster.class() {
+        Some(class) => class.rollout_after(rollout_after),
+        None => rollout_after,
+    };
     before.credentials.kubeconfig_generation = spec.credentials.kubeconfig_generation;
     was_in_force(cluster, &before).then_some(before)
 }
@@ -65,14 +72,22 @@ fn digest(spec: &GuestClusterSpec) -> String {
 pub struct Source {
     pub(crate) spec: Arc<GuestClusterSpec>,
     pub(crate) edit: Edit,
+    pub(crate) usage: Usage,
+    /// `status.defaultImages`.
+    pub(crate) default_images: BTreeMap<String, String>,
+    pub(crate) requests: Requests,
     /// The baked image in force, once status has chosen one.
     pub(crate) node_image: Option<NodeImageStatus>,
     /// The one whose golden images are prepared.
     pub(crate) next_node_image: Option<Box<NodeImageStatus>>,
+    /// The image refresh of its class, and the tenant's `rolloutAfter` that it may have replaced.
+    refresh: Option<(Timestamp, Option<Timestamp>)>,
     /// `spec` is the one from before a held edit.
     pub(crate) is_earlier: bool,
     /// The user asks for a step of a rotation that is not in force.
     pub(crate) has_held_rotation: bool,
+    /// The user has removed the identity provider, which is still in force.
+    pub(crate) has_held_provider_removal: bool,
     /// The edited spec, while its restore is verified.
     pub(crate) edited: Option<Box<Result<Desired, SpecErrors>>>,
 }
@@ -99,14 +114,24 @@ impl Source {
         Self {
             spec: Arc::new(cluster.spec.clone()),
             edit,
+            usage: Usage::of(cluster),
+            default_images: status
+                .map(|status| status.default_images.clone())
+                .unwrap_or_default(),
+            requests: Requests::of(cluster),
             node_image: baking::in_force(cluster).cloned(),
             next_node_image: status
                 .and_then(|status| status.next_node_image.clone())
                 .filter(|next| {
                     cluster.spec.image.is_baked() && next.version == cluster.spec.version
                 }),
+            refresh: cluster.class().and_then(|class| {
+                let own = cluster.requested_spec().rollout_after.as_ref();
+                Some((class.images_after.as_ref()?.0, own.map(|time| time.0)))
+            }),
             is_earlier: edited.is_some(),
             has_held_rotation: rotation.is_some() && rotation != cluster.spec.credentials.rotation,
+            has_held_provider_removal: access::has_held_provider_removal(cluster),
             edited: edited.filter(|_| is_verified).map(parse),
         }
     }
@@ -118,6 +143,14 @@ impl Source {
 }
 
 impl Desired {
+    /// Returns `rolloutAfter` without the image refresh of a class.
+    pub(crate) fn own_rollout_after(&self) -> Option<Timestamp> {
+        match self.source.refresh {
+            Some((refresh, own)) if self.rollout_after == Some(refresh) => own,
+            _ => self.rollout_after,
+        }
+    }
+
     /// Returns `spec.version` while it waits for its image. [`Self::version`] is the old one meanwhile.
     pub(crate) fn awaited_version(&self) -> Option<&String> {
         let requested = &self.source.spec.version;

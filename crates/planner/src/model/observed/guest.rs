@@ -6,6 +6,7 @@ use guestcluster_capacity::Quantity;
 use k8s_openapi::jiff::Timestamp;
 
 use super::etcd::{AlarmKind, EtcdAlarm, EtcdDatabase};
+use crate::model::access::Grants;
 use crate::model::keys::Keys;
 
 /// State read from the guest API.
@@ -27,6 +28,8 @@ pub struct Guest {
     pub kube_proxy: Option<PodCounts>,
     /// The group that the operator's ClusterRoleBinding makes administrators.
     pub admin_group: Option<String>,
+    /// What the ClusterRoleBindings of `spec.security.groupBindings` grant.
+    pub group_bindings: Grants,
     /// The keys whose CAs `cluster-info` publishes.
     pub published_keys: Keys,
     /// The keys of the last rotation that was cleaned up after.

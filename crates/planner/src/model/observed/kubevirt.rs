@@ -8,6 +8,7 @@ use super::Meta;
 
 /// A VirtualMachine.
 #[derive(Clone, Debug, Default, PartialEq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Vm {
     /// Identity.
     pub meta: Meta,
@@ -27,6 +28,8 @@ pub struct Vm {
     pub delete_first: bool,
     /// When a hibernation stopped it.
     pub hibernated_at: Option<Timestamp>,
+    /// It has the label with which a restore keeps it off.
+    pub halted_by_restore: bool,
     /// `metadata.generation`.
     pub generation: i64,
     /// How many of its VMIs in a row have failed before they ran.

@@ -8,6 +8,7 @@ use guestcluster_api::{Reason, names};
 
 use super::{capacity, devices};
 use crate::facts::machines::MachineView;
+use crate::facts::newer_settings;
 use crate::facts::preflight::{host_refusals, preflight_error, preflight_warning};
 use crate::facts::verdict::{Facts, Verdict, blocked_by, no, pluralize, unknown, yes};
 use crate::facts::{endpoint, priority, quota, spread};
@@ -20,6 +21,10 @@ use crate::model::observed::{Migratable, Probe};
 use crate::model::{address, gateway};
 
 pub(super) fn accepted(facts: &Facts<'_>) -> Verdict {
+    let settings = facts.status.newer_settings.as_deref();
+    if let Some(message) = settings.and_then(|own| newer_settings::message(facts.desired, own)) {
+        return no(Reason::SettingsMissing, message);
+    }
     if let Some(error) = preflight_error(facts.desired, facts.observed, facts.status) {
         return no(error.reason, error.message);
     }

@@ -12,12 +12,13 @@ use crate::manifests;
 use crate::model::action::Action;
 
 /// Blocker reasons that indicate a change in progress.
-const IN_PROGRESS: [Reason; 11] = [
+const IN_PROGRESS: [Reason; 12] = [
     Reason::Unhealthy,
     Reason::Lost,
     Reason::Evicted,
     Reason::EvictionStuck,
     Reason::MovedApart,
+    Reason::Restarting,
     Reason::Surplus,
     Reason::Outdated,
     Reason::NoOtherHost,
@@ -36,6 +37,7 @@ pub(super) fn change_in_progress(facts: &Facts<'_>) -> Option<Verdict> {
     }
     let Some((machine, reason)) = facts.plan.departures.iter().flatten().next() else {
         let (_, reason, message) = baking::refresh(facts)
+            .filter(|_| blocked_by(facts, &[Reason::AwaitingWindow]).is_none())
             .filter(|_| !facts.desired.paused && !facts.desired.identity.deleting)?;
         return Some(yes(reason, message));
     };
@@ -63,7 +65,8 @@ fn with_blocker(facts: &Facts<'_>, (status, reason, message): Verdict) -> Verdic
         .or_else(starting)
         .or_else(|| {
             Some(
-                baking::refresh(facts)
+                blocked_by(facts, &[Reason::AwaitingWindow])
+                    .or_else(|| baking::refresh(facts))
                     .filter(|_| reason == Reason::Outdated)?
                     .2,
             )
@@ -81,6 +84,9 @@ pub(super) fn up_to_date(facts: &Facts<'_>) -> Verdict {
     }
     if let Some(verdict) = blocked_by(facts, &[Reason::VersionSkew, Reason::Outdated]) {
         return with_blocker(facts, verdict);
+    }
+    if let Some(verdict) = blocked_by(facts, &[Reason::AwaitingWindow]) {
+        return verdict;
     }
     let mut actions = facts.plan.actions.iter();
     if let Some(update) = actions.find(|action| matches!(action, Action::UpdateNode(_))) {
@@ -113,7 +119,8 @@ fn unplanned_rollout(facts: &Facts<'_>) -> Option<Verdict> {
         return None;
     }
     let context = Context::new(facts.desired, facts.observed, facts.status, facts.now);
-    let Some((machine, cause)) = context.outdated.iter().next() else {
+    let mut outdated = context.outdated.iter().chain(&context.deferred.machines);
+    let Some((machine, cause)) = outdated.next() else {
         return Some(no(Reason::AddonsOutdated, outdated_addons(&context)?));
     };
     let message = format!("{machine} is outdated ({})", cause.description());

@@ -103,7 +103,8 @@ pub(super) fn reconciling(facts: &Facts<'_>, ready: &Verdict, stalled: &Verdict)
                 let message = format!("Deleting the remaining objects of {}", machine.name);
                 yes(Reason::Provisioning, message)
             }
-            None => no(Reason::Settled, "The cluster matches its spec"),
+            None => blocked_by(facts, &[Reason::AwaitingWindow])
+                .unwrap_or_else(|| no(Reason::Settled, "The cluster matches its spec")),
         };
     }
     let reason = if facts.desired.identity.deleting {

@@ -3,7 +3,7 @@
 //! The operator is not blamed for what it cannot know: a hang that the Node does not show yet, and
 //! a change after the observation that it acts on.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::labels::Role;
@@ -37,8 +37,8 @@ pub(in crate::world) struct History {
     observed: Option<BTreeMap<String, State>>,
     /// When each machine was first asked to leave a host.
     evicted: BTreeMap<(String, String), Timestamp>,
-    /// The pools that shrank in an edit that grew another.
-    replaced: BTreeSet<String>,
+    /// The pools that shrank in an edit that grew another, until they have this size again.
+    replaced: BTreeMap<String, i32>,
 }
 
 impl History {
@@ -48,10 +48,17 @@ impl History {
             let other = others.iter().find(|other| other.name == pool.name);
             pool.replicas > other.map_or(0, |other| other.replicas)
         };
+        self.replaced.retain(|name, size| {
+            after
+                .iter()
+                .all(|pool| pool.name != *name || pool.replicas < *size)
+        });
         let has_grown = after.iter().any(|pool| exceeds(pool, before));
         for pool in before.iter().filter(|pool| exceeds(pool, after)) {
             if has_grown {
-                self.replaced.insert(pool.name.clone());
+                self.replaced
+                    .entry(pool.name.clone())
+                    .or_insert(pool.replicas);
             } else {
                 self.replaced.remove(&pool.name);
             }
@@ -204,7 +211,7 @@ impl World {
             .invariants
             .workers
             .replaced
-            .contains(self.pool_of(name))
+            .contains_key(self.pool_of(name))
             || count(self.usable_but(name)) >= pools.map(needed).sum()
     }
 

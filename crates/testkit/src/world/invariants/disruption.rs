@@ -113,6 +113,14 @@ impl World {
         }
     }
 
+    /// A member that a restore has replaced never boots beside the new control plane.
+    pub(in crate::world) fn check_old_member(&mut self, name: &str) {
+        let is_new = |m: &Member| !self.is_replaced(&m.machine) && self.etcd_runs(m);
+        if self.is_replaced(name) && self.guest.members.iter().any(is_new) {
+            self.violate(format!("{name} runs beside the restored control plane"));
+        }
+    }
+
     /// The operator takes down at most one serving control-plane machine at a time.
     fn check_one_at_a_time(&mut self, machine: &str) {
         let joined = self.guest.nodes.contains_key(machine) && self.serves(machine);
@@ -156,6 +164,7 @@ impl World {
         let status = self.status();
         let failed = recorded(&status).any(|m| m.name == machine && m.phase == "Failed");
         let evicted = evicted || super::eviction::shares_host(&observed.instances, machine);
+        let evicted = evicted || self.is_restart_requested(machine, vmi);
         if !evicted && !failed && !self.is_removal_recorded(machine) {
             self.violate(format!(
                 "{machine} was taken out of service without a recorded reason"

@@ -13,7 +13,8 @@ impl World {
     pub(super) fn check_eviction(&mut self, machine: &str) {
         let evicted = |i: &Vmi| i.evicted_from.is_some() || self.had_maintenance(i.host.as_ref());
         let is_evicted = self.objects.vmis.get(machine).is_some_and(evicted);
-        if !is_evicted && !shares_host(&self.objects.vmis, machine) {
+        let is_requested = self.is_restart_requested(machine, self.objects.vmis.get(machine));
+        if !is_evicted && !is_requested && !shares_host(&self.objects.vmis, machine) {
             self.violate(format!(
                 "{machine} was stopped though its host is not drained"
             ));

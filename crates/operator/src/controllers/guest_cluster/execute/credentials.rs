@@ -6,6 +6,7 @@ use guestcluster_pki::{
     ClientProfile, EncryptionKey, Kubeconfig, SecretData, ServiceAccountKeys, Validity,
 };
 use guestcluster_planner::action::{CaKind, VersionedRef};
+use guestcluster_planner::credentials::Keys;
 use guestcluster_planner::decide::endpoint::server;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::api::rbac::v1::{PolicyRule, Role};
@@ -39,7 +40,14 @@ impl Credentials<'_> {
         key: Option<ServiceAccountKeys>,
         metadata: &Value,
     ) -> Result<(), Error> {
-        let data = self.generate(ca, key.as_ref())?;
+        let mut data = self.generate(ca, key.as_ref())?;
+        // An encryption key that is added during a rotation needs both generations.
+        if Keys::parse(metadata["labels"][labels::KEYS].as_str())
+            .other
+            .is_some()
+        {
+            data = data.with_other(&self.generate(ca, key.as_ref())?);
+        }
         self.create_secret(metadata, CLUSTER_SECRET_TYPE, &data)
             .await
             .map(drop)

@@ -13,6 +13,7 @@ use guestcluster_planner::action::{CaKind, FirstBoot, UserData, VersionedRef};
 use guestcluster_planner::credentials::Keys;
 use guestcluster_planner::decide::endpoint::server;
 use guestcluster_planner::decide::is_minor_upgrade;
+use guestcluster_planner::render::files_digest;
 use guestcluster_shell::error::{Class, Classify};
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::PartialObjectMeta;
@@ -69,7 +70,11 @@ pub(super) async fn write_user_data(
         let is_member = request.boot == FirstBoot::JoinControlPlane;
         prepare_join(guests, run, &token, &request.machine, is_member).await?;
     }
-    let metadata = secret_metadata(request, token.id());
+    let mut metadata = secret_metadata(request, token.id());
+    let pool = run.scope.desired.pool(&request.pool);
+    if let Some(digest) = pool.and_then(|pool| files_digest(pool, &options.files)) {
+        metadata["annotations"][labels::FILES_DIGEST] = json!(digest);
+    }
     let created = credentials
         .create_secret(&metadata, OPAQUE, &user_data.to_secret())
         .await;

@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use guestcluster_planner::Observed;
-use guestcluster_planner::load_balancers::Limits;
-use guestcluster_planner::load_balancers::{backends, mirrors};
+use guestcluster_planner::load_balancers::{Limits, backends};
 use guestcluster_planner::observed::Probe;
+use guestcluster_planner::probes::needs_services;
 use guestcluster_shell::clock::monotonic;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -36,7 +36,16 @@ pub(crate) async fn observe(
     observed: &mut Observed,
     state: &mut ClusterState,
 ) {
-    let is_needed = scope.desired.load_balancers.enabled || mirrors(observed).next().is_some();
+    let mut listed = state
+        .load_balancers
+        .services
+        .answer
+        .known()
+        .into_iter()
+        .flatten();
+    // Statuses are cleared in batches, which can outlast a restore.
+    let is_needed = needs_services(scope.cluster, &observed.services)
+        || listed.any(|service| service.status.is_some());
     let is_up = observed.guest.known().is_some() && !observed.init_unfinished;
     let Some(target) = api_client_key(scope, observed).filter(|_| is_needed && is_up) else {
         state.load_balancers = State::default();

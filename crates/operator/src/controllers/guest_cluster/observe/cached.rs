@@ -266,8 +266,8 @@ fn stale_images(stores: &Stores, scope: &Scope<'_>) -> BTreeMap<String, Meta> {
     let images = stores
         .disks
         .with_label(namespace, labels::DISK, Some(labels::DISK_GOLDEN));
-    // A guest with a baked image may have no golden one.
-    if images.len() + usize::from(scope.desired.image.is_baked()) < 2 {
+    let own = render::golden_names(scope.desired);
+    if images.iter().all(|image| own.contains(&image.name_any())) {
         return BTreeMap::new();
     }
     let mut stale = convert::by_name(&images, convert::meta);

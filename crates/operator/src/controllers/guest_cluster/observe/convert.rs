@@ -29,6 +29,9 @@ use crate::cache::views::SlimSlice;
 
 pub(super) fn secret<K: Resource>(object: &K) -> Secret {
     let annotations = object.annotations();
+    let restore = annotations
+        .get(labels::RESTORE_STATUS)
+        .map(|text| serde_json::from_str(text));
     Secret {
         meta: meta(object),
         address: annotations.get(labels::SERVICE_IP).cloned(),
@@ -46,15 +49,16 @@ pub(super) fn secret<K: Resource>(object: &K) -> Secret {
             .get(labels::RENEW_AT)
             .and_then(|time| time.parse().ok()),
         server: annotations.get(labels::SERVER).cloned(),
-        restore: annotations
-            .get(labels::RESTORE_STATUS)
-            .and_then(|text| serde_json::from_str(text).ok()),
+        has_damaged_restore: matches!(restore, Some(Err(_))),
+        restore: restore.and_then(Result::ok),
         immutable_spec: annotations.get(labels::IMMUTABLE_SPEC).cloned(),
         history_uid: annotations.get(labels::HISTORY_UID).cloned(),
         restore_id: annotations
             .get(labels::RESTORE)
             .and_then(|id| id.parse().ok()),
+        signed_kubelet: annotations.contains_key(labels::SIGNED_KUBELET),
         failure_domain: annotations.get(labels::FAILURE_DOMAIN).cloned(),
+        files_digest: annotations.get(labels::FILES_DIGEST).cloned(),
         boot_address: annotations.get(labels::BOOT_ADDRESS).cloned(),
         admin_group: annotations.get(labels::ADMIN_GROUP).cloned(),
         revocations: annotations.get(labels::REVOCATIONS).cloned(),
@@ -134,6 +138,7 @@ pub(crate) fn vm(object: &VirtualMachine) -> Vm {
         ready: status.is_some_and(|status| status.ready),
         failure: status.and_then(|status| message(&status.conditions, "Failure", "True")),
         delete_first: object.annotations().contains_key(labels::DELETE_MACHINE),
+        halted_by_restore: object.labels().contains_key(labels::HALTED_BY_RESTORE),
         hibernated_at: (object.annotations().get(labels::HIBERNATED_AT))
             .and_then(|time| time.parse().ok()),
         generation: object.metadata.generation.unwrap_or_default(),

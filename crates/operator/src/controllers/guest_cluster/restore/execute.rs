@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use guestcluster_api::labels::Role;
+use guestcluster_api::labels::{HALTED_BY_RESTORE, Role};
 use guestcluster_api::restore::{KEY_DIGESTS, SnapshotTask};
 use guestcluster_backup::restore::{KeyDigests, key_digest};
 use guestcluster_bootstrap::SNAPSHOT_SERVER_NAME;
@@ -92,13 +92,7 @@ impl Restore<'_> {
                 objects.create(&volume).await?;
             }
             RestoreAction::SetRunStrategy(vm, strategy) => {
-                // An adopted VM may use `running`, which excludes `runStrategy`.
-                let patch = json!([
-                    { "op": "test", "path": "/metadata/uid", "value": vm.uid },
-                    { "op": "add", "path": "/spec/running", "value": false },
-                    { "op": "remove", "path": "/spec/running" },
-                    { "op": "add", "path": "/spec/runStrategy", "value": strategy },
-                ]);
+                let patch = run_strategy_patch(&vm.uid, strategy);
                 objects.patch::<VirtualMachine>(&vm.name, patch).await?;
             }
         }
@@ -174,4 +168,19 @@ fn key_digests(kind: CaKind, data: &SecretData) -> BTreeMap<String, String> {
         current.chain(retired).collect::<Vec<_>>().join(" "),
     )]
     .into()
+}
+
+/// The label changes in the same write, so that nobody can start the VM in between.
+fn run_strategy_patch(uid: &str, strategy: &str) -> Value {
+    let label = crate::json_pointer::label(HALTED_BY_RESTORE);
+    let mut patch = vec![
+        json!({ "op": "test", "path": "/metadata/uid", "value": uid }),
+        // An adopted VM may use `running`, which excludes `runStrategy`.
+        json!({ "op": "add", "path": "/spec/running", "value": false }),
+        json!({ "op": "remove", "path": "/spec/running" }),
+        json!({ "op": "add", "path": "/spec/runStrategy", "value": strategy }),
+        json!({ "op": "add", "path": label, "value": "true" }),
+    ];
+    patch.extend((strategy != "Halted").then(|| json!({ "op": "remove", "path": label })));
+    patch.into()
 }

@@ -1,6 +1,10 @@
 //! A guest's certificate requests and NetworkPolicies.
 
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
 use guestcluster_pki::RequestedIdentity;
+use guestcluster_planner::observed::Vm;
 use guestcluster_planner::security::CertificateRequest;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
@@ -11,6 +15,7 @@ use serde_json::json;
 use crate::error::Error;
 use crate::guest::api::GuestApi;
 use crate::guest::api::list::{Lister, with_probe_timeout};
+use crate::mutex::lock;
 
 impl GuestApi<'_> {
     pub(super) async fn has_network_policies(&self) -> Result<bool, Error> {
@@ -27,21 +32,36 @@ impl GuestApi<'_> {
 
     pub(super) async fn serving_requests(
         &self,
-        machines: usize,
+        machines: &BTreeMap<String, Vm>,
     ) -> Result<Vec<CertificateRequest>, Error> {
         let api = &Api::<CertificateSigningRequest>::all(self.client().await?);
         let params = ListParams::default()
             .fields("spec.signerName=kubernetes.io/kubelet-serving")
             .limit(200);
+        // A denied kubelet leaves a hundred requests an hour, which must not fill the list's limit.
+        let denied = &Mutex::new(BTreeMap::<String, CertificateRequest>::new());
         let fetch = |params| async move {
             let page = api.list(&params).await?;
-            Ok((
-                page.items.into_iter().filter_map(convert).collect(),
-                page.metadata,
-            ))
+            let mut requests: Vec<_> = page.items.into_iter().filter_map(convert).collect();
+            let mut latest = lock(denied);
+            for request in requests.extract_if(.., |request| request.denial.is_some()) {
+                if let Some(node) = request
+                    .node
+                    .clone()
+                    .filter(|node| machines.contains_key(node))
+                    && latest
+                        .get(&node)
+                        .is_none_or(|other| other.created < request.created)
+                {
+                    latest.insert(node, request);
+                }
+            }
+            Ok((requests, page.metadata))
         };
-        with_probe_timeout(Lister::new(self.calls, machines).list_all("list CSRs", params, fetch))
-            .await
+        let mut lister = Lister::new(self.calls, machines.len());
+        let mut requests = with_probe_timeout(lister.list_all("list CSRs", params, fetch)).await?;
+        requests.extend(lock(denied).values().cloned());
+        Ok(requests)
     }
 
     /// Adds the condition `Approved` or `Denied`, unless the request has changed since it was judged.
@@ -85,6 +105,14 @@ fn convert(object: CertificateSigningRequest) -> Option<CertificateRequest> {
         .strip_prefix("system:node:")
         .filter(|_| is_node)
         .map(str::to_owned);
+    request.created = object.metadata.creation_timestamp.map(|time| time.0);
+    request.denial = conditions
+        .iter()
+        .find(|c| c.type_ == "Denied" || c.type_ == "Failed")
+        .map(|c| format!("{:.400}", c.message.as_ref().unwrap_or(&c.type_)));
+    if request.denial.is_some() {
+        return Some(request).filter(|request| request.name.len() <= 253);
+    }
     request.identity = RequestedIdentity::from_pem(&String::from_utf8_lossy(&spec.request.0)).ok();
     request.approved = !conditions.is_empty();
     // The name goes into a URL, and Kubernetes does not restrict it.
@@ -97,4 +125,32 @@ fn convert(object: CertificateSigningRequest) -> Option<CertificateRequest> {
             .iter()
             .all(|condition| condition.type_ == "Approved"))
     .then_some(request)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keeps_the_cause_of_a_denial_or_failure() {
+        for (types, denial) in [
+            (&["Approved"][..], None),
+            (&["Denied"], Some("why")),
+            (&["Approved", "Failed"], Some("why")),
+        ] {
+            let conditions = types
+                .iter()
+                .map(|type_| json!({ "type": type_, "status": "True", "message": "why" }));
+            let object = json!({
+                "metadata": { "name": "a", "resourceVersion": "1" },
+                "spec": { "request": "", "signerName": "s", "username": "system:node:n", "groups": ["system:nodes"] },
+                "status": { "conditions": conditions.collect::<Vec<_>>() },
+            });
+            let request = convert(serde_json::from_value(object).unwrap()).unwrap();
+            assert_eq!(
+                (request.approved, request.denial.as_deref()),
+                (denial.is_none(), denial)
+            );
+        }
+    }
 }

@@ -7,6 +7,7 @@ use guestcluster_api::spec::Cni;
 use guestcluster_pki::{CertificateAuthority, SecretData, ServiceAccountKeys};
 use guestcluster_planner::Observed;
 use guestcluster_planner::action::CaKind;
+use guestcluster_planner::probes::needs_requests;
 use guestcluster_planner::security::SecurityState;
 use guestcluster_shell::clock::{Instant, monotonic};
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -65,7 +66,7 @@ fn is_due(last: &mut Option<Instant>, interval: Duration) -> bool {
 
 async fn read_guest(reader: Reader<'_>, observed: &Observed, state: &mut State) {
     let (desired, found) = (reader.scope.desired, &mut state.found);
-    let approves = desired.security.effective_kubelet_certificates().is_some();
+    let approves = needs_requests(&desired.security, &observed.secrets);
     if !approves {
         (found.requests, found.requests_error) = (None, None);
     }
@@ -77,7 +78,7 @@ async fn read_guest(reader: Reader<'_>, observed: &Observed, state: &mut State) 
     };
     let guest = reader.guests.api(&target);
     if approves {
-        let listed = guest.serving_requests(observed.vms.len()).await;
+        let listed = guest.serving_requests(&observed.vms).await;
         // The first error stands, because each change is a status write.
         let first = found.requests_error.take();
         found.requests_error = listed

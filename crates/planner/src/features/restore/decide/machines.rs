@@ -5,8 +5,15 @@ use crate::facts::removal::Grounds;
 use crate::facts::scheduling::OUT_OF_SERVICE;
 use crate::lifecycle::cleanup;
 use crate::model::action::{Kind, RestoreAction, VersionedRef};
+use crate::model::observed::Vm;
 
 impl Restore<'_> {
+    /// Returns whether the replaced machines are off, and kept from starting.
+    pub(super) fn halt_old_machines(&mut self) -> bool {
+        let are_halted = self.set_run_strategy(HALTED);
+        self.are_off(&self.status.replaced_machines) && are_halted
+    }
+
     /// Returns whether all replaced VMs have this strategy already.
     pub(super) fn set_run_strategy(&mut self, strategy: &'static str) -> bool {
         self.set_run_strategy_of(&self.status.replaced_machines, strategy)
@@ -18,11 +25,14 @@ impl Restore<'_> {
         strategy: &'static str,
     ) -> bool {
         let mut done = true;
+        // A VM that was off before the restore needs the label too.
+        let is_set = |vm: &Vm| {
+            vm.run_strategy.as_deref() == Some(strategy)
+                && vm.halted_by_restore == (strategy == HALTED)
+        };
         for name in machines {
             let vm = self.context.unfiltered.vms.get(name);
-            if let Some(vm) =
-                vm.filter(|vm| !vm.meta.deleting && vm.run_strategy.as_deref() != Some(strategy))
-            {
+            if let Some(vm) = vm.filter(|vm| !vm.meta.deleting && !is_set(vm)) {
                 let vm = VersionedRef::new(Kind::VirtualMachine, name, &vm.meta);
                 self.push(RestoreAction::SetRunStrategy(vm, strategy));
                 done = false;

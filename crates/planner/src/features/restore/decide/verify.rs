@@ -47,6 +47,9 @@ impl Restore<'_> {
         if let Some(error) = self.refusal() {
             return self.fail(&error);
         }
+        if self.add_encryption_key() {
+            return Flow::Stop;
+        }
         let replaced = context
             .machines
             .values()

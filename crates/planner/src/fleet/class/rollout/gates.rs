@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 
 use guestcluster_api::rollout::RolloutPhase;
 use guestcluster_foreign::kubevirt::KubeVirtStatus;
-use k8s_openapi::jiff::SignedDuration;
+use jiff1::tz::TimeZone;
 
 use super::{Input, Outcome};
-use crate::features::backup::schedule::Schedule;
-use crate::model::time::after;
 use crate::model::version::{minor_release, parse_version};
+use crate::model::window::opening;
 
 /// The versions that show whether the infrastructure is being upgraded.
 #[derive(Clone, Debug, Default)]
@@ -39,28 +38,14 @@ pub(super) fn class(input: &Input<'_>) -> Option<Outcome> {
 }
 
 pub(super) fn window(input: &Input<'_>) -> Option<Outcome> {
-    let (mut is_open, mut openings) = (false, Vec::new());
-    for window in &input.rollout.spec.windows {
-        let schedule = match Schedule::parse(&window.schedule) {
-            Ok(schedule) => schedule,
-            Err(error) => {
-                return Some((
-                    RolloutPhase::Blocked,
-                    format!("spec.windows: {:?} is invalid: {error}", window.schedule),
-                ));
-            }
-        };
-        let duration = SignedDuration::from_mins(window.duration_minutes.into());
-        is_open |= schedule
-            .latest(input.now)
-            .is_some_and(|opened| input.now < after(opened, duration));
-        openings.extend(schedule.next(input.now));
+    match opening(&input.rollout.spec.windows, &TimeZone::UTC, input.now) {
+        Ok(next) if next == input.now => None,
+        Ok(next) => Some((
+            RolloutPhase::WaitingForWindow,
+            format!("The next maintenance window opens at {next}"),
+        )),
+        Err(error) => Some((RolloutPhase::Blocked, format!("spec.windows: {error}"))),
     }
-    let next = openings.into_iter().min().filter(|_| !is_open)?;
-    Some((
-        RolloutPhase::WaitingForWindow,
-        format!("The next maintenance window opens at {next}"),
-    ))
 }
 
 pub(super) fn infrastructure(input: &Input<'_>) -> Option<Outcome> {

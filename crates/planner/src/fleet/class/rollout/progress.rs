@@ -1,14 +1,20 @@
 //! Tracks one guest through a rollout.
 
+use std::collections::BTreeMap;
+
 use guestcluster_api::operations::{Activity, Power, Signals};
-use guestcluster_api::rollout::{GuestProgress, GuestState};
+use guestcluster_api::rollout::{
+    GuestClusterRolloutStatus, GuestProgress, GuestState, qualified_name,
+};
 use guestcluster_api::{ConditionType, GuestCluster, Reason};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::Input;
+use super::{Input, refresh, selected};
 use crate::fleet::class::status::has_revision;
+use crate::fleet::upkeep::{awaits_window, image_time};
 use crate::model::time::after;
+use crate::model::window::Calendar;
 
 /// Keeps the status of a rollout over thousands of guests within etcd's limit.
 const MAX_MESSAGE: usize = 300;
@@ -17,6 +23,63 @@ const MAX_MESSAGE: usize = 300;
 pub(super) struct Member<'a> {
     pub guest: &'a GuestCluster,
     pub entry: GuestProgress,
+    /// Only its own maintenance window or freeze holds it up.
+    pub awaits_window: bool,
+    /// It has yet to get the rollout's image refresh.
+    pub is_behind: bool,
+}
+
+/// Returns the selected guests with their current states. `status` has the previous entries.
+pub(super) fn members<'a>(
+    input: &Input<'a>,
+    status: &GuestClusterRolloutStatus,
+    continues: bool,
+) -> Vec<Member<'a>> {
+    let (revision, cutoff) = (&input.rollout.spec.revision, refresh::recorded(status));
+    let is_refresh = cutoff.is_some() && status.revision.as_ref() == Some(revision);
+    let entries: BTreeMap<_, _> = status
+        .guests
+        .iter()
+        .map(|entry| (&entry.name, entry))
+        .collect();
+    let members = selected(input.rollout, input.guests).filter_map(|guest| {
+        let (name, is_behind) = (qualified_name(guest), refresh::is_behind(guest, cutoff));
+        let is_current = has_revision(guest, revision) && !is_behind;
+        let entry = match entries.get(&name).copied() {
+            Some(entry) if continues => entry.clone(),
+            Some(entry) if goes_first(entry) => GuestProgress {
+                name,
+                state: GuestState::Retrying,
+                ..GuestProgress::default()
+            },
+            // New guests start with the revision, and must not keep a rollout from finishing.
+            None if continues && is_current => return None,
+            // A guest with an image of its own must not halt a refresh.
+            _ if is_refresh && is_current && image_time(guest).is_none() => return None,
+            _ => GuestProgress {
+                name,
+                ..GuestProgress::default()
+            },
+        };
+        let mut member = Member {
+            guest,
+            entry,
+            awaits_window: false,
+            is_behind,
+        };
+        member.observe(input);
+        Some(member)
+    });
+    members.collect()
+}
+
+/// Returns whether the previous update may have left the guest broken.
+const fn goes_first(entry: &GuestProgress) -> bool {
+    match entry.state {
+        GuestState::Pending | GuestState::Updated => false,
+        GuestState::Updating => entry.since.is_some(),
+        GuestState::Retrying | GuestState::Unhealthy => true,
+    }
 }
 
 impl Member<'_> {
@@ -33,10 +96,10 @@ impl Member<'_> {
     }
 
     /// Updates the state from the guest's status.
-    pub fn observe(&mut self, input: &Input<'_>) {
+    fn observe(&mut self, input: &Input<'_>) {
         let (spec, now) = (&input.rollout.spec, input.now);
         let has_moved = has_revision(self.guest, &spec.revision);
-        let problem = match (self.entry.state, has_moved) {
+        let problem = match (self.entry.state, has_moved && !self.is_behind) {
             // A hibernation holds up no wave, and neither causes nor ends a halt.
             (GuestState::Updated, true) | (GuestState::Unhealthy, _) if self.is_dormant() => return,
             _ if self.is_dormant() => {
@@ -61,8 +124,12 @@ impl Member<'_> {
         let Some(problem) = problem else {
             return self.enter(GuestState::Updated, now);
         };
-        if self.is_waiting() {
-            self.enter(GuestState::Updating, now);
+        if has_moved && awaits_window(self.guest) && self.health_problem().is_none() {
+            return self.suspend(&problem);
+        }
+        if self.is_waiting() || self.entry.since.is_none() {
+            self.entry.state = GuestState::Updating;
+            (self.entry.since, self.entry.message) = (Some(Time(now)), None);
         }
         let deadline = SignedDuration::from_secs(spec.progress_deadline_seconds.into());
         let is_late = self
@@ -76,8 +143,25 @@ impl Member<'_> {
         }
     }
 
-    /// Returns why the guest's update cannot start.
-    pub fn blocker(&self, input: &Input<'_>) -> Option<String> {
+    /// The progress deadline starts again when the window opens. A closing window ends no halt.
+    fn suspend(&mut self, cause: &str) {
+        if self.entry.state == GuestState::Updating {
+            self.awaits_window = true;
+            (self.entry.since, self.entry.message) = (None, Some(format!("{cause:.MAX_MESSAGE$}")));
+        }
+    }
+
+    /// Sets the message to why the update cannot start. Guests that were released ahead of their
+    /// windows would start together, beyond the reach of a halt.
+    pub fn check_start(&mut self, input: &Input<'_>) {
+        self.entry.message = self.blocker(input);
+        if self.entry.message.is_none() && self.entry.state == GuestState::Pending {
+            self.entry.message = Calendar::of(self.guest).wait(input.now);
+            self.awaits_window = self.entry.message.is_some();
+        }
+    }
+
+    fn blocker(&self, input: &Input<'_>) -> Option<String> {
         let must_be_healthy =
             !input.rollout.spec.include_unhealthy && self.entry.state != GuestState::Retrying;
         let blocker = if let Some(cause) = Signals::of(self.guest).hold(Activity::FleetRollout) {
@@ -85,7 +169,11 @@ impl Member<'_> {
         } else {
             self.health_problem()
                 .filter(|_| must_be_healthy)
-                .or_else(|| (input.rejection)(self.guest))?
+                .or_else(|| {
+                    // A rejected edit of the tenant holds up no image refresh.
+                    let moves = !has_revision(self.guest, &input.rollout.spec.revision);
+                    moves.then(|| (input.rejection)(self.guest))?
+                })?
         };
         Some(format!("{blocker:.MAX_MESSAGE$}"))
     }

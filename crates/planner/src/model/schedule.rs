@@ -1,8 +1,9 @@
-//! Cron schedules in UTC.
+//! Cron schedules, in UTC unless a time zone is given.
 
 use croner::Cron;
 use croner::parser::{CronParser, Seconds, Year};
 use jiff1::civil::DateTime;
+use jiff1::tz::TimeZone;
 use k8s_openapi::jiff::Timestamp;
 
 pub(crate) struct Schedule(Cron);
@@ -34,6 +35,24 @@ impl Schedule {
     /// Returns the first run after `time`.
     pub fn next(&self, time: Timestamp) -> Option<Timestamp> {
         from_civil(self.0.find_next_occurrence(&to_civil(time)?, false).ok()?)
+    }
+
+    /// Like [`Self::next`], on the clocks of `zone`. A time that they skip runs that much later, and
+    /// one that they repeat runs once.
+    pub fn next_in(&self, zone: &TimeZone, time: Timestamp) -> Option<Timestamp> {
+        let instant = |second| jiff1::Timestamp::from_second(second).ok();
+        let second = time.as_second();
+        // Just after the clocks went forward, a skipped run is still to come.
+        let before = zone.to_offset(instant(second - 2 * 3600)?);
+        let time = instant(second)?;
+        let mut civil = before.min(zone.to_offset(time)).to_datetime(time);
+        loop {
+            civil = self.0.find_next_occurrence(&civil, false).ok()?;
+            let run = zone.to_timestamp(civil).ok()?;
+            if run > time {
+                return Timestamp::from_second(run.as_second()).ok();
+            }
+        }
     }
 }
 

@@ -6,11 +6,16 @@ values:
   spec.version: [v1.36.3, v1.36.4]
   spec.restore: [{id: 1, machine: a}, {id: 2, machine: a}]
   rotation: [{generation: 2, step: Trust}, {generation: 2, step: Sign}]
+  classRef.explicit[]: ["workers[w].machine.cpu", "workers[w].machine.memory"]
+  workers[].size: [b, a]
   topologyKey: [topology.kubernetes.io/zone, kubevirt.io/cpumanager]
   maxReplicas: [5, 6]
   scaleDownAfterSeconds: [60, 120]
   kubeadmTimeoutSeconds: [900, 1200]
   rolloutAfter: ["2040-01-01T00:00:00Z", "2041-01-01T00:00:00Z"]
+  frozenUntil: ["2020-01-01T00:00:00Z", "2021-01-01T00:00:00Z"]
+  timeZone: [Europe/Berlin, Asia/Tokyo]
+  windows[].schedule: ["* * * * *", "*/2 * * * *"]
   image.registry: ["example.com/a:1", "example.com/a:2"]
   url: &urls ["https://a.example.com", "https://b.example.com"]
   issuerURL: *urls
@@ -75,6 +80,7 @@ siblings:
   manifests[].name: {configMap: a}
   manifests[].prune: {configMap: a}
   manifests[].afterUpgrade: {configMap: a}
+  manifests[].secret: {configMap: null}
   image.dataSource: {registry: null}
   image.http: {registry: null}
   image.pvc: {registry: null}
@@ -98,3 +104,27 @@ siblings:
 forbidden:
   - controlPlane.machine.cpuOvercommit
   - workers[].machine.etcdDisk
+
+# The specs that are edited.
+bases:
+  minimal:
+    version: v1.36.3
+    image: {registry: "example.com/node:1"}
+    controlPlane: {replicas: 1}
+    workers: [{name: w, replicas: 1}]
+  featured:
+    version: v1.36.3
+    image: {registry: "example.com/node:1"}
+    controlPlane:
+      replicas: 1
+      oidc: {issuerURL: "https://id.example.com", clientID: c, groupsClaim: groups}
+    workers: [{name: w, replicas: 1, machine: {rootDisk: {accessMode: ReadWriteMany}}}]
+    addons: {manifests: [{name: app, configMap: app}]}
+    backup: {keySecret: a, destination: {pvc: {claimName: a}}}
+    loadBalancers: {enabled: true}
+    network: {isolation: {restrictEgress: true}, machine: {binding: Masquerade}}
+    security:
+      groupBindings: [{group: admins, clusterRole: cluster-admin}]
+      kubeletCertificates: Verified
+      networkPolicies: true
+    volumes: {enabled: true}

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use guestcluster_api::GuestCluster;
+use kube::CustomResourceExt;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -10,17 +12,21 @@ use serde_json::{Value, json};
 pub struct Samples {
     values: BTreeMap<String, [Value; 2]>,
     siblings: BTreeMap<String, Value>,
-    pub forbidden: Vec<String>,
+    /// The specs that are edited, by name.
+    pub bases: BTreeMap<String, Value>,
+    forbidden: Vec<String>,
 }
 
 /// A leaf of the schema.
 pub struct Field {
+    /// Such as `spec.workers[].name`.
     pub path: String,
     /// The enclosing value without the field, with one value, and with another.
     pub variants: [Value; 3],
 }
 
 impl Samples {
+    /// Reads the file.
     pub fn load() -> Self {
         let first = json!(include_str!(
             "../../../pki/tests/fixtures/authority-p256.crt"
@@ -34,8 +40,20 @@ impl Samples {
         serde_saphyr::from_str(&text).unwrap()
     }
 
+    /// Returns each field of the spec, with variants of one of the bases.
+    pub fn spec_fields(&self, base: &str) -> Vec<Field> {
+        let crd = json!(GuestCluster::crd());
+        let root = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+        self.fields("spec", &root["properties"]["spec"], &self.bases[base])
+    }
+
+    /// Whether the API server refuses every value of the field.
+    pub fn is_forbidden(&self, field: &Field) -> bool {
+        self.forbidden.iter().any(|path| field.path.contains(path))
+    }
+
     /// Returns each leaf at or below `path`, with variants of `base`.
-    pub fn fields(&self, path: &str, schema: &Value, base: &Value) -> Vec<Field> {
+    fn fields(&self, path: &str, schema: &Value, base: &Value) -> Vec<Field> {
         if schema["items"]["properties"].is_object() {
             let mut fields = self.fields(&format!("{path}[]"), &schema["items"], &base[0]);
             for item in fields.iter_mut().flat_map(|field| &mut field.variants) {

@@ -10,27 +10,29 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::labels::ADDON_NAME;
 use guestcluster_api::status::{AddonPhase, AddonStatus};
-use guestcluster_planner::addons::inventory::{Entry, Inventory, ObjectId, fingerprint};
-use guestcluster_planner::addons::manifest::Manifest;
-use guestcluster_planner::addons::readiness::waiting_for;
-use guestcluster_planner::addons::{Addon, MAX_REMOVED, Request, Source};
-use guestcluster_planner::security::GROUP_BINDINGS;
 use kube::core::Status;
-use tracing::info;
 
-use super::client::{ObjectClient, rejection};
-use super::sources::Loaded;
-use crate::error::Error;
+use super::MAX_REMOVED;
+use super::guest_objects::GuestObjects;
+use super::inventory::{Entry, Inventory, ObjectId, fingerprint};
+use super::manifest::Manifest;
+use super::readiness::waiting_for;
+use super::refusal;
+use crate::model::addons::{Addon, Request, Source};
+use crate::model::security::GROUP_BINDINGS;
+
+/// An add-on with its objects, or with what the user must fix.
+pub type Loaded<'a> = (&'a Addon, Result<Vec<Manifest>, String>);
 
 /// Built-in objects of these kinds are recreated when an immutable field changes.
 const RECREATED: [&str; 2] = ["StorageClass", "CSIDriver"];
 
 /// Syncs the add-ons, and returns their state. Fails only if the inventory cannot be read.
-pub(super) async fn sync(
-    client: ObjectClient<'_>,
+pub async fn sync<C: GuestObjects>(
+    client: C,
     addons: &[Loaded<'_>],
     Request { epoch, held, .. }: &Request,
-) -> Result<Vec<AddonStatus>, Error> {
+) -> Result<Vec<AddonStatus>, C::Error> {
     let stored = client.read_inventory().await?;
     let mut run = Run {
         client,
@@ -65,7 +67,7 @@ pub(super) async fn sync(
                 change.id.is_secret() || matches!(change.addon.source, Source::Secret(..));
             run.fail(
                 &change.addon.name,
-                &describe("apply", &change.id, &error, is_secret),
+                &describe::<C>("apply", &change.id, &error, is_secret),
             );
         }
     }
@@ -82,8 +84,8 @@ pub(super) async fn sync(
     Ok(report)
 }
 
-struct Run<'a> {
-    client: ObjectClient<'a>,
+struct Run<'a, C> {
+    client: C,
     epoch: &'a str,
     inventory: Inventory,
     /// The inventory as the guest has it.
@@ -106,7 +108,7 @@ struct Change<'a> {
     exists: bool,
 }
 
-impl Run<'_> {
+impl<C: GuestObjects> Run<'_, C> {
     async fn compare_all<'m>(
         &mut self,
         addon: &'m Addon,
@@ -121,7 +123,10 @@ impl Run<'_> {
                 Ok(change) => changes.extend(change),
                 Err(error) => {
                     self.mark_unresolved(addon, &manifest.id);
-                    self.fail(&addon.name, &describe("read", &manifest.id, &error, false));
+                    self.fail(
+                        &addon.name,
+                        &describe::<C>("read", &manifest.id, &error, false),
+                    );
                 }
             }
         }
@@ -141,7 +146,7 @@ impl Run<'_> {
         addon: &'m Addon,
         manifest: &'m Manifest,
         prune: bool,
-    ) -> Result<Option<Change<'m>>, Error> {
+    ) -> Result<Option<Change<'m>>, C::Error> {
         let Some((id, path)) = self.client.locate(&manifest.id, &manifest.version).await? else {
             let (id, version) = (&manifest.id, &manifest.version);
             self.mark_unresolved(addon, id);
@@ -166,7 +171,8 @@ impl Run<'_> {
         entry.prune = prune;
         self.epoch.clone_into(&mut entry.epoch);
         if let Some(live) = live.filter(|live| fingerprint(manifest, live) == entry.applied) {
-            self.wait(&addon.name, waiting_for(&id, &live));
+            let cause = refusal::explain(&self.client, &addon.source, &id, &live).await;
+            self.wait(&addon.name, cause);
             return Ok(None);
         }
         Ok(Some(Change {
@@ -178,7 +184,7 @@ impl Run<'_> {
         }))
     }
 
-    async fn apply(&mut self, change: &Change<'_>) -> Result<(), Error> {
+    async fn apply(&mut self, change: &Change<'_>) -> Result<(), C::Error> {
         let Change {
             addon,
             manifest,
@@ -194,7 +200,7 @@ impl Run<'_> {
             && result
                 .as_ref()
                 .err()
-                .and_then(rejection)
+                .and_then(C::rejection)
                 .is_some_and(Status::is_invalid)
             && let Some(live) = self.client.get(path).await?
         {
@@ -202,7 +208,7 @@ impl Run<'_> {
             result = self.client.apply(path, &manifest.body).await;
         }
         let live = result?;
-        info!(addon = addon.name, resource = %id, "applied add-on object");
+        C::log(&addon.name, id, "applied");
         self.inventory.entry(id.clone()).or_default().applied = fingerprint(manifest, &live);
         self.wait(&addon.name, waiting_for(id, &live));
         Ok(())
@@ -243,7 +249,9 @@ impl Run<'_> {
                         &entry.addon,
                         Some(format!("waiting for the finalizers of {id}")),
                     ),
-                    Err(error) => self.fail(&entry.addon, &describe("delete", &id, &error, false)),
+                    Err(error) => {
+                        self.fail(&entry.addon, &describe::<C>("delete", &id, &error, false))
+                    }
                 }
                 waiting.insert(entry.addon, id.rank());
             }
@@ -252,7 +260,7 @@ impl Run<'_> {
 
     /// Returns false while finalizers remain. Keeps an object without our label: a user has
     /// replaced or claimed it.
-    async fn delete(&mut self, id: &ObjectId, entry: &Entry) -> Result<bool, Error> {
+    async fn delete(&mut self, id: &ObjectId, entry: &Entry) -> Result<bool, C::Error> {
         if entry.is_prunable(id)
             && !entry.may_be_restored(self.epoch)
             && let Some(path) = self.client.relocate(id, &entry.version).await?
@@ -261,7 +269,7 @@ impl Run<'_> {
         {
             if live["metadata"]["deletionTimestamp"].is_null() {
                 self.client.delete(&path, &live).await?;
-                info!(addon = entry.addon, resource = %id, "pruned add-on object");
+                C::log(&entry.addon, id, "pruned");
             }
             return Ok(live["metadata"]["finalizers"][0].is_null());
         }
@@ -284,7 +292,7 @@ impl Run<'_> {
             .filter(|(id, entry)| self.stored.get(id) != Some(entry));
         let addons: BTreeSet<_> = unsaved.map(|(_, entry)| entry.addon.clone()).collect();
         for addon in addons {
-            self.fail(&addon, &error.explain());
+            self.fail(&addon, &C::explain(&error));
         }
         false
     }
@@ -326,9 +334,14 @@ impl Run<'_> {
 }
 
 /// The server's message can quote values, so only the field names of secret objects are shown.
-fn describe(verb: &str, id: &ObjectId, error: &Error, is_secret: bool) -> String {
-    let cause = match rejection(error) {
-        None => return error.explain(),
+fn describe<C: GuestObjects>(
+    verb: &str,
+    id: &ObjectId,
+    error: &C::Error,
+    is_secret: bool,
+) -> String {
+    let cause = match C::rejection(error) {
+        None => return C::explain(error),
         Some(status) if is_secret && status.code != 404 => {
             let causes = status.details.iter().flat_map(|details| &details.causes);
             let words: Vec<_> = [&*status.reason]

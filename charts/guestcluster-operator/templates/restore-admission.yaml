@@ -1,0 +1,33 @@
+{{- if .Values.admission.enabled }}
+{{- $name := printf "%s-restore" (include "operator.name" .) }}
+# An old control-plane machine would serve the restored guest's endpoint, with the same CAs. Unlike the
+# operator, this prevents that while the guest is paused or orphaned too.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $name }}
+  labels:
+    {{- include "operator.labels" . | nindent 4 }}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    objectSelector:
+      matchLabels:
+        guestcluster.dev/halted-by-restore: "true"
+    resourceRules:
+      - apiGroups: [kubevirt.io]
+        apiVersions: [v1]
+        resources: [virtualmachines]
+        operations: [UPDATE]
+  matchConditions:
+    - name: starts
+      expression: oldObject.spec.?runStrategy.orValue('') == 'Halted' && object.spec.?runStrategy.orValue('') != 'Halted'
+  validations:
+    - expression: "!object.metadata.?labels[?'guestcluster.dev/halted-by-restore'].hasValue()"
+      reason: Forbidden
+      messageExpression: >-
+        "VM " + object.metadata.name + " was halted by a restore, and must not run beside the restored guest: cancel
+        the restore to start it. If no restore is in progress, remove its label guestcluster.dev/halted-by-restore"
+---
+{{ include "operator.binding" (dict "root" . "name" $name "mode" "Enforce") }}
+{{- end }}

@@ -1,0 +1,49 @@
+//! Requests to replace or restart one machine.
+//!
+//! They are annotations of the GuestCluster, which no class bounds and no GitOps sync reverts. Each
+//! names something that its fulfilment deletes for good, so it acts once without being recorded.
+
+use crate::operations::Activity;
+
+/// What a user asks for one machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Request {
+    /// The value is the UID of the guest, within which no machine name is reused.
+    Replace,
+    /// The value is the UID of the machine's VMI.
+    Restart,
+}
+
+impl Request {
+    /// Returns the start of the annotation's key. The machine's name follows.
+    pub const fn prefix(self) -> &'static str {
+        match self {
+            Self::Replace => "replace.guestcluster.dev/",
+            Self::Restart => "restart.guestcluster.dev/",
+        }
+    }
+
+    /// Returns the activity that fulfils it.
+    pub const fn activity(self) -> Activity {
+        match self {
+            Self::Replace => Activity::Replacement,
+            Self::Restart => Activity::Restart,
+        }
+    }
+
+    /// Returns the value that makes the request now. A request with any other is spent.
+    pub fn value<'a>(self, cluster: &'a crate::GuestCluster, machine: &str) -> Option<&'a String> {
+        let status = cluster.status.as_ref()?;
+        let workers = status.workers.iter().flat_map(|pool| &pool.machines);
+        let mut machines = workers.chain(&status.control_plane.machines);
+        let machine = machines.find(|m| m.name == machine)?;
+        match self {
+            Self::Replace => status
+                .original_uid
+                .as_ref()
+                .or(cluster.metadata.uid.as_ref()),
+            Self::Restart => machine.instance.as_ref().or(machine.boot_instance.as_ref()),
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! What a CA rotation and hardening put into user-data.
+
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
+
+#[path = "support/guest.rs"]
+mod guest;
+
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use guest::{Guest, file, machine};
+use guestcluster_bootstrap::render_with;
+use guestcluster_bootstrap::{Binding, Components, Options, OtherGeneration, PATCHES, Role};
+use guestcluster_pki::{CertificateAuthority, ClientProfile, SubjectAltName, Validity};
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair};
+use rustls::RootCertStore;
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use serde_json::{Value, json};
+
+const NOW: i64 = 1_800_000_000;
+
+fn init() -> Role {
+    Role::Init {
+        etcd_disk: false,
+        components: Components::default(),
+    }
+}
+
+fn render(guest: &Guest, role: Role, options: &Options) -> String {
+    let config = machine(Binding::Bridge, role);
+    let user_data = render_with(&config, options, &guest.secrets(&config)).unwrap();
+    user_data.expose().to_owned()
+}
+
+fn generation(constraints: BasicConstraints) -> Guest {
+    let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
+    params
+        .distinguished_name
+        .push(DnType::CommonName, "kubernetes");
+    params.is_ca = IsCa::Ca(constraints);
+    let certificate = params.self_signed(&key).unwrap();
+    let ca = CertificateAuthority::from_pem(&certificate.pem(), &key.serialize_pem()).unwrap();
+    let mut guest = Guest::fixed();
+    (guest.pki.kubernetes, guest.pki.etcd) = (ca.clone(), ca);
+    guest
+}
+
+/// Returns the cross-signed CAs of Kubernetes and etcd on a machine that signs with `own`.
+fn links(own: &Guest, other: &Guest, own_is_old: bool) -> [String; 2] {
+    let other = OtherGeneration::between(&own.pki, &other.pki, own_is_old, NOW).unwrap();
+    let options = Options {
+        other_generation: Some(other),
+        ..Options::default()
+    };
+    let user_data = render(own, init(), &options);
+    ["", "etcd/"].map(|dir| {
+        file(
+            &user_data,
+            &format!("/etc/kubernetes/pki/{dir}cross-signed.crt"),
+        )
+        .unwrap()
+    })
+}
+
+/// Returns whether a peer that trusts only `root` accepts a server, and a client, of `issuer`.
+fn accepts(root: &Guest, link: &str, issuer: &Guest) -> (bool, bool) {
+    let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
+    let mut roots = RootCertStore::empty();
+    roots
+        .add(der(root.pki.kubernetes.certificate().pem()))
+        .unwrap();
+    let (ca, validity) = (&issuer.pki.kubernetes, Validity::starting(NOW, 3600));
+    let [server, client] = [
+        ca.issue_server(&[SubjectAltName::Dns("api".to_owned())], validity),
+        ca.issue_client(ClientProfile::Admin, validity),
+    ]
+    .map(|issued| der(issued.unwrap().certificate.pem()));
+    let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW.unsigned_abs()));
+    let (chain, name) = ([der(link)], "api".try_into().unwrap());
+    let servers = WebPkiServerVerifier::builder(roots.clone().into())
+        .build()
+        .unwrap();
+    let clients = WebPkiClientVerifier::builder(roots.into()).build().unwrap();
+    (
+        servers
+            .verify_server_cert(&server, &chain, &name, &[], now)
+            .is_ok(),
+        clients.verify_client_cert(&client, &chain, now).is_ok(),
+    )
+}
+
+#[test]
+fn a_cross_signed_old_ca_admits_no_old_client() {
+    let [old, new] = [(); 2].map(|()| generation(BasicConstraints::Unconstrained));
+    for link in links(&old, &new, true) {
+        assert_eq!(accepts(&new, &link, &old), (true, false));
+    }
+    // A new API server is a client of the old kubelets.
+    for link in links(&new, &old, false) {
+        assert_eq!(accepts(&old, &link, &new), (true, true));
+    }
+}
+
+#[test]
+fn an_old_ca_with_pathlen_0_is_certified_for_servers_in_both_steps() {
+    let old = generation(BasicConstraints::Constrained(0));
+    let new = generation(BasicConstraints::Unconstrained);
+    for link in [links(&old, &new, true), links(&new, &old, false)].concat() {
+        assert_eq!(accepts(&new, &link, &old), (true, false));
+    }
+}
+
+fn hardened(role: Role) -> String {
+    let mut options = Options::default();
+    (options.kubelet.hardened, options.api_server.hardened) = (true, role.is_control_plane());
+    render(&Guest::fixed(), role, &options)
+}
+
+fn json_file(user_data: &str, path: &str) -> Value {
+    serde_json::from_str(&file(user_data, path).unwrap()).unwrap()
+}
+
+/// The last occurrence of a flag counts.
+fn flag(user_data: &str, component: &str, name: &str) -> Option<String> {
+    let config = file(user_data, "/run/kubeadm/kubeadm.yaml").unwrap();
+    let documents: Vec<Value> = serde_saphyr::from_multiple(&config).unwrap();
+    let args = documents
+        .iter()
+        .find_map(|one| one[component]["extraArgs"].as_array())?;
+    let arg = args.iter().rfind(|arg| arg["name"] == name)?;
+    arg["value"].as_str().map(str::to_owned)
+}
+
+#[test]
+fn hardening_sets_the_flags_of_the_cis_controls() {
+    let (on, off) = (
+        hardened(init()),
+        render(&Guest::fixed(), init(), &Options::default()),
+    );
+    for (component, name, value) in [
+        ("apiServer", "profiling", "false"),
+        (
+            "apiServer",
+            "enable-admission-plugins",
+            "NodeRestriction,DenyServiceExternalIPs",
+        ),
+        ("apiServer", "audit-log-maxage", "30"),
+        ("apiServer", "audit-log-maxbackup", "10"),
+        ("apiServer", "audit-log-maxsize", "100"),
+        (
+            "apiServer",
+            "service-account-extend-token-expiration",
+            "false",
+        ),
+        ("controllerManager", "profiling", "false"),
+        ("controllerManager", "terminated-pod-gc-threshold", "1000"),
+        ("scheduler", "profiling", "false"),
+    ] {
+        assert_eq!(flag(&on, component, name).as_deref(), Some(value), "{name}");
+        assert_eq!(flag(&off, component, name), None, "{name}");
+    }
+    let own = hardened(Role::Init {
+        etcd_disk: false,
+        components: guest::components(),
+    });
+    assert_eq!(flag(&own, "apiServer", "audit-log-maxage").unwrap(), "7");
+}
+
+#[test]
+fn every_hardened_member_has_the_files_that_its_flags_name() {
+    let first = hardened(init());
+    for member in [
+        &first,
+        &hardened(Role::JoinControlPlane { etcd_disk: false }),
+    ] {
+        let named = |name| {
+            let content = file(member, &flag(&first, "apiServer", name).unwrap()).unwrap();
+            serde_json::from_slice::<Value>(&STANDARD.decode(content).unwrap()).unwrap()
+        };
+        let admission = &named("admission-control-config-file")["plugins"][0]["configuration"];
+        assert_eq!(admission["defaults"]["enforce"], "baseline");
+        assert_eq!(
+            admission["exemptions"],
+            json!({ "namespaces": ["kube-system"] })
+        );
+        let policy = named("audit-policy-file");
+        let rules = policy["rules"].as_array().unwrap();
+        assert!(rules[0]["level"] == "Metadata" && rules[0].to_string().contains("secrets"));
+        assert_eq!(rules.last(), Some(&json!({ "level": "Metadata" })));
+        assert!(
+            rules
+                .iter()
+                .all(|rule| rule["level"] == "Metadata" || rule["level"] == "None")
+        );
+    }
+}
+
+#[test]
+fn every_hardened_kubelet_is_confined() {
+    let ciphers = flag(&hardened(init()), "apiServer", "tls-cipher-suites").unwrap();
+    let ciphers: Vec<_> = ciphers.split(',').collect();
+    assert!(
+        ciphers
+            .iter()
+            .all(|one| one.starts_with("TLS_ECDHE_") && one.contains("_GCM_"))
+    );
+    for role in [
+        init(),
+        Role::JoinControlPlane { etcd_disk: false },
+        Role::JoinWorker,
+    ] {
+        let user_data = hardened(role);
+        let kubelet = json_file(
+            &user_data,
+            &format!("{PATCHES}/kubeletconfiguration+strategic.json"),
+        );
+        assert_eq!(kubelet["seccompDefault"], true);
+        assert_eq!(kubelet["enableProfilingHandler"], false);
+        assert_eq!(kubelet["podPidsLimit"], 16384);
+        assert_eq!(kubelet["tlsCipherSuites"], json!(ciphers));
+        let unit = "/etc/systemd/system/kubelet.service.d/40-guestcluster-file-modes.conf";
+        let unit = file(&user_data, unit).unwrap();
+        let script = file(&user_data, unit.split_whitespace().next_back().unwrap());
+        assert!(script.unwrap().contains("chmod go="));
+    }
+}

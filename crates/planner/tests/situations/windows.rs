@@ -1,0 +1,206 @@
+//! Maintenance windows and freezes. The simulation starts on Friday, 2027-01-15, at 08:00 UTC.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use guestcluster_api::labels;
+use guestcluster_api::requests::Request;
+use guestcluster_api::spec::Image;
+use guestcluster_planner::Desired;
+use guestcluster_planner::desired::Settings;
+use guestcluster_testkit::build::ClusterBuilder;
+use guestcluster_testkit::{ReconcileFault, Step, World, cluster};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use rstest::rstest;
+use serde_json::{from_value, json};
+
+use super::requests::{assert_says, instances, stopped};
+use super::{settled, until};
+
+const SATURDAY: &str = "0 2 * * SAT";
+const OPENING: &str = "2027-01-16T01:00:00Z";
+
+fn guest(schedule: &str, zone: &str) -> ClusterBuilder {
+    let windows = json!([{ "schedule": schedule, "durationMinutes": 20 }]);
+    let maintenance = from_value(json!({ "windows": windows, "timeZone": zone })).unwrap();
+    cluster("prod").with(|spec| spec.maintenance = maintenance)
+}
+
+fn weekly() -> ClusterBuilder {
+    guest(SATURDAY, "Europe/Berlin").workers("general", 4)
+}
+
+fn outdated(cluster: ClusterBuilder) -> World {
+    let mut world = settled(cluster.build());
+    let now = world.now();
+    world.edit(|cluster| cluster.spec.rollout_after = Some(Time(now)));
+    world
+}
+
+fn skip_to(world: &mut World, time: &str) {
+    world.skip(
+        time.parse::<Timestamp>()
+            .unwrap()
+            .duration_since(world.now()),
+    );
+}
+
+#[test]
+fn rollout_waits_idly_and_says_until_when() {
+    let mut world = outdated(weekly());
+    let before = instances(&world);
+    assert_eq!(world.reconcile(ReconcileFault::None).actions, []);
+    assert!(world.awaits_window() && world.is_ready() && !world.is_up_to_date());
+    assert_says(&world, OPENING);
+    world.skip(SignedDuration::from_hours(3));
+    assert!(world.is_idle());
+    skip_to(&mut world, OPENING);
+    assert_eq!(stopped(&mut world, &before).len(), 5);
+}
+
+#[rstest]
+#[case::summer("2027-04-01T00:00:00Z", "2027-04-01T00:30:00Z")]
+#[case::skipped_hour("2027-03-28T01:25:00Z", "2027-03-28T01:30:00Z")]
+#[case::repeated_hour("2027-10-31T01:25:00Z", "2027-11-01T01:30:00Z")]
+#[case::ends_inside("2027-02-01T01:49:59Z", "2027-02-01T01:49:59Z")]
+#[case::ends_at_close("2027-02-01T01:50:00Z", "2027-02-02T01:30:00Z")]
+fn first_opening_after_a_freeze(#[case] until: Timestamp, #[case] opening: &str) {
+    let cluster = guest("30 2 * * *", "Europe/Berlin");
+    let world = outdated(cluster.with(|spec| spec.maintenance.frozen_until = Some(Time(until))));
+    assert_says(
+        &world,
+        &format!("frozen, so replacements start at {opening}"),
+    );
+}
+
+#[rstest]
+#[case("0 0 30 2 *", "UTC", "it matches no date")]
+#[case("61 0 * * *", "UTC", "spec.maintenance.windows")]
+#[case(SATURDAY, "Europe/Atlantis", "spec.maintenance.timeZone")]
+fn window_that_never_opens_is_refused(
+    #[case] schedule: &str,
+    #[case] zone: &str,
+    #[case] text: &str,
+) {
+    let error = Desired::parse(&guest(schedule, zone).build(), &Settings::default()).unwrap_err();
+    assert!(error.to_string().contains(text), "{error}");
+}
+
+#[test]
+fn owner_says_now() {
+    let mut world = outdated(weekly());
+    let before = instances(&world);
+    world.step(Step::CloseWindow(true));
+    world.set_annotation(labels::OPEN_UNTIL, Some("now".to_owned()));
+    assert_says(&world, "which its present value is not");
+    world.set_annotation(labels::OPEN_UNTIL, Some("2027-01-15T09:00:00Z".to_owned()));
+    assert_eq!(stopped(&mut world, &before).len(), 5);
+}
+
+#[rstest]
+fn only_what_has_begun_finishes(#[values((1, 0), (0, 1), (2, 1))] limits: (u8, u8)) {
+    let mut world = settled(weekly().build());
+    let before = instances(&world);
+    world.step(Step::ReplaceWorkers(limits.0, limits.1));
+    skip_to(&mut world, "2027-01-16T01:19:54Z");
+    let replaced = stopped(&mut world, &before);
+    assert_eq!(
+        replaced.len(),
+        usize::from(limits.0.max(1)),
+        "{}",
+        world.log()
+    );
+    assert!(world.awaits_window() && world.usable_workers() == 4);
+}
+
+#[rstest]
+fn request_does_not_wait_and_starts_nothing_else(
+    #[values("prod-cp-1", "prod-general-3")] machine: &str,
+) {
+    let mut world = outdated(weekly());
+    let before = instances(&world);
+    world.request(Request::Replace, machine, true);
+    assert_eq!(stopped(&mut world, &before), [machine]);
+}
+
+#[test]
+fn drains_scaling_and_revocation_do_not_wait() {
+    let mut world = outdated(weekly());
+    let before = instances(&world);
+    world.edit(|cluster| cluster.spec.workers[0].replicas = 5);
+    for step in [Step::StartMaintenance(0, 1), Step::Revoke] {
+        world.step(step);
+    }
+    assert!(!stopped(&mut world, &before).is_empty());
+    assert!(before.keys().all(|name| world.has_node(name)));
+    assert!(world.usable_workers() == 5 && world.accepts_only_current_kubeconfig());
+}
+
+#[test]
+fn removal_of_the_identity_provider_does_not_wait() {
+    let oidc = json!({ "issuerURL": "https://sso.example", "clientID": "guest" });
+    let mut world =
+        outdated(weekly().with(|spec| spec.control_plane.oidc = from_value(oidc).unwrap()));
+    let before = instances(&world);
+    world.edit(|cluster| cluster.spec.control_plane.oidc = None);
+    assert_eq!(stopped(&mut world, &before), ["prod-cp-1"]);
+    assert!(world.awaits_window() && !world.status().access.unwrap().provider);
+}
+
+#[rstest]
+#[case::baked_image(true, &["prod-general-4"])]
+#[case::named_image(false, &["prod-cp-1", "prod-general-4"])]
+fn worker_is_repaired_while_an_upgrade_waits(#[case] is_baked: bool, #[case] replaced: &[&str]) {
+    let mut cluster = weekly().build();
+    if is_baked {
+        cluster.spec.image = Image::default();
+    }
+    let mut world = settled(cluster);
+    let before = instances(&world);
+    world.step(Step::Upgrade(4));
+    until(&mut world, World::awaits_window);
+    world.step(Step::Freeze(usize::MAX));
+    until(&mut world, |world| !world.has_node("prod-general-4"));
+    assert_eq!(stopped(&mut world, &before), replaced);
+    skip_to(&mut world, OPENING);
+    until(&mut world, World::is_up_to_date);
+    assert_eq!(world.status().version.unwrap(), "v1.36.4");
+}
+
+#[test]
+fn kubelet_that_is_newer_than_a_restored_control_plane_does_not_wait() {
+    let mut world = outdated(weekly());
+    let before = instances(&world);
+    world.node_mut("prod-general-2").unwrap().kubelet_version = "v1.37.2".to_owned();
+    assert_eq!(stopped(&mut world, &before), ["prod-general-2"]);
+}
+
+#[test]
+fn backup_before_an_upgrade_is_taken_in_the_window() {
+    let mut world = settled(weekly().build());
+    let policy = json!({ "destination": { "pvc": { "claimName": "b" } }, "keySecret": "k", "beforeUpgrade": true });
+    world.edit(|cluster| cluster.spec.backup = from_value(policy).unwrap());
+    world.step(Step::Upgrade(4));
+    assert!(
+        world
+            .dry_run()
+            .1
+            .conditions
+            .iter()
+            .all(|c| c.reason != "AwaitingBackup")
+    );
+    skip_to(&mut world, OPENING);
+    assert_says(&world, "waiting for a backup");
+}
+
+#[rstest]
+#[case(61, true)]
+#[case(59, false)]
+fn renewal_waits_until_it_is_urgent(#[case] days: i64, #[case] waits: bool) {
+    let world = outdated(weekly());
+    let mut observed = world.observe();
+    for certificate in observed.certificates.values_mut() {
+        certificate.ends = world.now() + SignedDuration::from_hours(24 * days);
+    }
+    assert_eq!(world.dry_run_with(&observed).0.actions.is_empty(), waits);
+}

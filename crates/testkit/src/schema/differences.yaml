@@ -1,0 +1,76 @@
+# What an edit is meant to leave behind. Anything else is a fault in the product.
+# Patterns match a part of a case's name, or of a line of its report. `*` matches any text.
+
+# flannel stays until the user has installed another CNI and removes it.
+- cases: [addons.cni]
+  lines: ["guest/flannel is * expected nothing"]
+
+# An optional condition stays once it has been reported, so that `kubectl wait` sees it change.
+- cases: [""]
+  lines:
+    - status Hibernated is "False NotHibernated", expected nothing
+    - status NetworkPoliciesEnforced is "Unknown EnforcementDisabled", expected nothing
+    - status NodeImageAvailable is "True Available", expected nothing
+    - status CredentialsUpToDate is "True Settled", expected nothing
+    - status LoadBalancersReady is "Unknown LoadBalancersDisabled", expected nothing
+    - status MTUVerified is "Unknown MtuNotChecked", expected nothing
+    - status VolumesReady is "Unknown VolumesDisabled", expected nothing
+    - status AutoscalerReady is "Unknown AutoscalingDisabled", expected nothing
+
+# Only a Service's first manifest names the IP family, which the API server then keeps.
+- cases: [""]
+  lines: ["Service */spec/ipFamilies is"]
+
+# A rewound inventory cannot tell whether the user has released an object, which may hold data.
+- cases: [addons.manifests*Orphaned, addons.manifests*Restored, addons.manifests*Recreated]
+  lines: ["guest ConfigMap/default/* expected nothing"]
+
+# The old host stays in the certificates, because workers use it until they are replaced.
+- cases: [controlPlane.endpoint.host]
+  lines: ["/sans/* expected nothing"]
+
+# Scaling replaces no machine, so each keeps the probe timeouts of the size that it was created at.
+- cases: [controlPlane.replicas]
+  lines: [/is_only_server, /readinessProbe/timeoutSeconds]
+
+# These select another golden copy of the same image. A finished clone does not need its source.
+- cases: [image.caConfigMap, image.pullMethod, image.pullSecret, machine.rootDisk]
+  lines: [-root/spec/source/pvc/name]
+- cases: [Blocked]
+  lines: ["meanwhile, DataVolume guest-image-"]
+
+# A running guest goes on cloning the common golden image, because the source may be gone.
+# The featured guest's pool has a golden image of its own.
+- cases:
+    - rootDisk.accessMode
+    - rootDisk.storageClassName
+    - rootDisk.volumeMode
+    - image.*featured
+    - rootDisk.size*featured
+    - workers[].name*featured
+    - workers[].replicas*featured
+  lines: [DataVolume guest-image-, -root/spec/source/pvc/name]
+
+# With both prefixes bound, a group whose name contains one of them could get another group's role.
+- cases: [oidc.groupsPrefix*Blocked]
+  lines: ["meanwhile, guest ClusterRoleBinding//guestcluster:groups:"]
+
+# Only the mode of flannel's CNI configuration changes, which suits old machines too.
+- cases: [security.hardened*Blocked]
+  lines: ["meanwhile, guest/flannel"]
+
+# These follow from where the machines were scheduled.
+- cases: [placement.spread, network.mtu.verify]
+  lines: ['/failure-domain is "*zone=* expected "*zone=', 'mtu-check/*/args is "prod-cp-N=* expected "']
+
+# Only a first boot has a timeout, and a worker's user-data does not name the repository.
+- cases: [kubeadmTimeoutSeconds, imageRepository]
+  lines: [/options/kubeadm_timeout_seconds, prod-w-N-user-data/options/image_repository]
+
+# Earlier backups stay.
+- cases: [backup.suspend]
+  lines: ['status BackupHealthy is "True BackupVerified"']
+
+# CRDs are never pruned, because their objects would go with them.
+- cases: [volumes.snapshots]
+  lines: ["guest CustomResourceDefinition/* expected nothing"]

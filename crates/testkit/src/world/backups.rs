@@ -1,0 +1,160 @@
+//! Runs the real planner of backups, rehearsals and retention. Its Pods end within a tick.
+
+use std::sync::Arc;
+
+use guestcluster_api::GuestClusterBackup;
+use guestcluster_api::backup::BackupResult;
+use guestcluster_planner::backup::{
+    BackupState, History, Input, Step, Task, TaskPod, next_step, state,
+};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt;
+use serde_json::json;
+
+use super::World;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Backups {
+    objects: Vec<Arc<GuestClusterBackup>>,
+    pods: Vec<TaskPod>,
+    /// Counts the controller's writes.
+    pub(super) writes: u32,
+    requeue: Timestamp,
+}
+
+impl Backups {
+    pub(super) const fn wake(&mut self) {
+        self.requeue = Timestamp::UNIX_EPOCH;
+    }
+
+    fn list(&self) -> Vec<&GuestClusterBackup> {
+        self.objects.iter().map(AsRef::as_ref).collect()
+    }
+}
+
+impl World {
+    pub(super) fn observe_backups(&self) -> Option<BackupState> {
+        self.controllers.are_started.then_some(())?;
+        state(
+            &*self.in_force()?,
+            &self.controllers.backups.list(),
+            self.now,
+        )
+    }
+
+    pub(super) fn run_backups(&mut self) {
+        if self.now < self.controllers.backups.requeue {
+            return;
+        }
+        let seen = self.controllers.backups.clone();
+        let cluster = self.in_force().map(std::borrow::Cow::into_owned);
+        let Some(step) = next_step(&Input {
+            cluster: cluster.as_ref(),
+            backups: &seen.list(),
+            pods: &seen.pods,
+            image: None,
+            now: self.now,
+        })
+        .map(|step| self.execute_backup_step(step)) else {
+            self.controllers.backups.requeue = self.now + SignedDuration::from_mins(1);
+            return;
+        };
+        self.record(step);
+    }
+
+    /// Returns the line for the log.
+    fn execute_backup_step(&mut self, step: Step<'_>) -> String {
+        let own = &mut self.controllers.backups;
+        own.writes += 1;
+        match step {
+            Step::Create(mut backup) => {
+                backup.metadata.uid = Some(own.writes.to_string());
+                backup.metadata.creation_timestamp = Some(Time(self.now));
+                own.objects.push(backup.into());
+                "a backup is due".to_owned()
+            }
+            Step::SetStatus(backup, status) => {
+                for live in own
+                    .objects
+                    .iter_mut()
+                    .filter(|live| live.uid() == backup.uid())
+                {
+                    Arc::make_mut(live).status = Some((*status).clone());
+                }
+                format!("backup {} is {:?}", backup.name_any(), status.phase)
+            }
+            Step::Start(backup, task) => {
+                self.start_backup_pod(backup, task);
+                format!("Pod {} starts", task.pod_name(backup))
+            }
+            Step::DeletePod(pod) => {
+                own.pods.retain(|other| other != pod);
+                format!("Pod {} is deleted", pod.name)
+            }
+            Step::Delete(backup) => {
+                own.objects.retain(|other| other.uid() != backup.uid());
+                format!("backup {} is deleted", backup.name_any())
+            }
+        }
+    }
+
+    fn start_backup_pod(&mut self, backup: &GuestClusterBackup, task: Task) {
+        if task == Task::Prune
+            && self
+                .restore_phase()
+                .is_some_and(|phase| !phase.is_finished())
+        {
+            self.invariants
+                .violate("a backup was deleted during a restore");
+        }
+        if task == Task::Prune && self.stored_backups() < 2 {
+            self.invariants.violate("the last backup was deleted");
+        }
+        let outcome = match task {
+            Task::Save if !self.has_quorum() => Err("no member answers".to_owned()),
+            _ => Ok(json!(BackupResult::default()).to_string()),
+        };
+        self.controllers.backups.pods.push(TaskPod {
+            name: task.pod_name(backup),
+            owner: backup.uid().unwrap_or_default(),
+            task,
+            created: self.now,
+            terminating: false,
+            blocked: None,
+            outcome: Some(outcome),
+            failure: None,
+        });
+    }
+
+    /// Counts the completed backups at the policy's destination.
+    fn stored_backups(&self) -> usize {
+        self.in_force().map_or(0, |cluster| {
+            let history = History::of(&cluster, &self.controllers.backups.list());
+            let locations = history.completed().flat_map(|entry| &entry.status.location);
+            let policy = cluster.spec.backup.as_ref();
+            locations
+                .filter(|at| policy.is_some_and(|policy| policy.destination == at.destination))
+                .count()
+        })
+    }
+
+    pub(super) fn unfinished_backups(&self) -> Option<&'static str> {
+        let cluster = self.in_force()?;
+        let policy = cluster
+            .spec
+            .backup
+            .as_ref()
+            .filter(|policy| !policy.suspend)?;
+        let all = self.controllers.backups.list();
+        let history = History::of(&cluster, &all);
+        let scheduled = history
+            .completed()
+            .filter(|entry| entry.status.trigger.as_deref() == Some("schedule"));
+        if all.is_empty() {
+            Some("no backup was attempted")
+        } else {
+            (scheduled.count() > policy.keep as usize).then_some("retention keeps too many backups")
+        }
+    }
+}
