@@ -10,7 +10,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::core::DynamicObject;
 use kube::runtime::controller::Action;
-use kube::{Api, ResourceExt};
+use kube::{Api, Resource, ResourceExt};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
@@ -25,6 +25,8 @@ use crate::process;
 
 /// CDI checks only that this annotation is present.
 const BIND_IMMEDIATELY: &str = "cdi.kubevirt.io/storage.bind.immediate.requested";
+/// DataVolume annotation that makes CDI take an existing PVC as filled.
+const ALLOW_ADOPTION: &str = "cdi.kubevirt.io/allowClaimAdoption";
 /// PVC annotation that is set once the import has finished.
 const POD_PHASE: &str = "cdi.kubevirt.io/storage.pod.phase";
 /// The virtual size that the fake assumes for every node image.
@@ -118,6 +120,16 @@ impl Import<'_> {
         let name = self.volume.name_any();
         Ok(match self.pvcs.get_opt(&name).await? {
             Some(pvc) if is_owned(&pvc, self.volume) => Ok(pvc),
+            Some(pvc) if may_adopt(&pvc, self.volume) => {
+                let owner = self.volume.controller_owner_ref(&resource("DataVolume"));
+                let patch = Patch::Merge(json!({"metadata": {
+                    "ownerReferences": [owner], "annotations": {POD_PHASE: SUCCEEDED},
+                }}));
+                Ok(self
+                    .pvcs
+                    .patch(&name, &PatchParams::default(), &patch)
+                    .await?)
+            }
             Some(_) => {
                 let message = format!("PVC {name} exists and belongs to something else");
                 Err(Status::rejected("ErrResourceExists", message))
@@ -320,6 +332,11 @@ fn is_owned(pvc: &PersistentVolumeClaim, volume: &DynamicObject) -> bool {
     pvc.owner_references()
         .iter()
         .any(|owner| Some(&owner.uid) == volume.metadata.uid.as_ref())
+}
+
+fn may_adopt(pvc: &PersistentVolumeClaim, volume: &DynamicObject) -> bool {
+    let allowed = volume.annotations().get(ALLOW_ADOPTION);
+    pvc.owner_references().is_empty() && allowed.is_some_and(|value| value == "true")
 }
 
 /// Writes a qcow2 image as the raw disk of a real VM.

@@ -56,9 +56,12 @@ fn has_populator(pvc: &PersistentVolumeClaim) -> bool {
         .is_some_and(|spec| spec.data_source_ref.is_some())
 }
 
-/// Returns the name of the PV for a PVC.
+/// Returns the name of the PV for a PVC. A restored PVC has a new UID and its old PV.
 pub fn volume_name(pvc: &PersistentVolumeClaim) -> String {
-    format!("pvc-{}", pvc.uid().unwrap_or_default())
+    let bound = pvc.spec.as_ref().and_then(|spec| spec.volume_name.clone());
+    bound
+        .filter(|name| !name.is_empty())
+        .unwrap_or_else(|| format!("pvc-{}", pvc.uid().unwrap_or_default()))
 }
 
 /// Creates the directory and PV for a PVC. kube-controller-manager binds them.
