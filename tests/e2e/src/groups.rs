@@ -60,6 +60,9 @@ pub fn all() -> Vec<Group> {
             .installs_operator()
             .prepare(crate::manual::prepare)
             .timeout(20),
+        Group::new("third-party", crate::manual::third_party::scenarios, 12)
+            .prepare(crate::manual::third_party::prepare)
+            .timeout(20),
         Group::new("conformance", crate::conformance::scenarios, 20)
             .split_at("serial", 20)
             .split_at("load_balancers", 17)

@@ -3,6 +3,8 @@
 //! Each scenario runs the script of its name in `tests/e2e/manual`. `tests/manual.rs` checks that the
 //! scripts contain every command.
 
+pub mod third_party;
+
 use std::path::Path;
 use std::process::Stdio;
 
@@ -56,10 +58,14 @@ async fn install(env: &TestEnv) -> Result<()> {
 }
 
 async fn bucket(env: &TestEnv) -> Result<()> {
+    run_with_s3(env, "bucket", &[]).await
+}
+
+async fn run_with_s3(env: &TestEnv, name: &str, variables: &[(&str, &str)]) -> Result<()> {
     let server = backup::storage::start_s3()?;
     let files = server.dir().display().to_string();
-    let variables = [("S3_ENDPOINT", &*server.endpoint), ("S3_FILES", &files)];
-    run(env, "bucket", &variables).await
+    let s3 = [("S3_ENDPOINT", &*server.endpoint), ("S3_FILES", &files)];
+    run(env, name, &[&s3[..], variables].concat()).await
 }
 
 async fn cluster_api(env: &TestEnv) -> Result<()> {

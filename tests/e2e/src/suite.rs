@@ -12,6 +12,8 @@ use crate::env::TestEnv;
 use crate::install;
 pub use group::{Group, Part};
 
+const THIRD_PARTY: &str = "GUESTCLUSTER_THIRD_PARTY";
+
 type ScenarioFn = for<'a> fn(&'a TestEnv) -> BoxFuture<'a, anyhow::Result<()>>;
 
 /// What a scenario requires.
@@ -29,6 +31,8 @@ enum Needs {
     Upstream,
     /// The Cluster Autoscaler's binary.
     Autoscaler,
+    /// Velero, kubelogin and kstatus.
+    ThirdParty,
     /// Real hosts that can carry two VMs.
     TwoVms,
 }
@@ -89,6 +93,13 @@ impl Scenario {
     #[must_use]
     pub const fn autoscaler(mut self) -> Self {
         self.needs = Needs::Autoscaler;
+        self
+    }
+
+    /// Needs Velero, kubelogin or kstatus, and is skipped without their directory.
+    #[must_use]
+    pub const fn third_party(mut self) -> Self {
+        self.needs = Needs::ThirdParty;
         self
     }
 
@@ -236,6 +247,10 @@ pub async fn run(group: &Group, env: &mut TestEnv) -> anyhow::Result<Outcome> {
         }
         if scenario.needs == Needs::Autoscaler && crate::elastic::autoscaler::binary().is_none() {
             println!("{name}: skipped, it needs GUESTCLUSTER_AUTOSCALER");
+            continue;
+        }
+        if scenario.needs == Needs::ThirdParty && std::env::var_os(THIRD_PARTY).is_none() {
+            println!("{name}: skipped, it needs {THIRD_PARTY}");
             continue;
         }
         if scenario.needs == Needs::TwoVms && !env.infra()?.options().carries_two_vms() {

@@ -1,0 +1,56 @@
+#!/usr/bin/env bash
+# Loses a guest's namespace and PVs, but not the storage behind them, and restores the objects with Velero.
+# shellcheck source=third_party.sh
+. "$(dirname "$0")/third_party.sh"
+
+identity() {
+	field vm,dv '.items[*].metadata.name'
+	field pvc '.items[*].spec.volumeName'
+	field secret/prod-ca '.data.tls\.crt'
+	field service/prod-cp-1 .spec.clusterIP
+	field service/prod-api '.spec.ports[0].nodePort'
+	guest get node,configmap -o 'jsonpath={.items[*].metadata.uid}'
+}
+
+step start Velero and a guest
+create_guest '{}'
+velero install --crds-only
+# Fake hosts cannot run its images.
+velero_manifests --namespace velero | jq '.items[] | select(.kind | IN("Namespace", "BackupStorageLocation"))' | kubectl apply -f -
+mkdir "$HOME/plugins"
+cp "$GUESTCLUSTER_THIRD_PARTY/velero-plugin-for-aws" "$HOME/plugins"
+AWS_SHARED_CREDENTIALS_FILE=$PWD/credentials serve "$GUESTCLUSTER_THIRD_PARTY/velero" server \
+	--plugin-dir "$HOME/plugins" --metrics-address 127.0.0.1:8085
+eventually Available velero backup-location get
+connect
+guest create configmap before-the-loss
+before=$(identity) uid=$(field guestcluster/prod .metadata.uid)
+
+step back up
+read -ra volumes <<< "$(field pvc '.items[*].spec.volumeName')"
+kubectl patch pv "${volumes[@]}" -p '{"spec": {"persistentVolumeReclaimPolicy": "Retain"}}'
+velero backup create tenant-a --include-namespaces tenant-a --wait | completed
+
+step lose the namespace
+kubectl delete namespace tenant-a
+kubectl delete pv "${volumes[@]}"
+
+step restore
+kubectl -n velero apply -f config/velero/adopt-disks.yaml
+velero restore create --from-backup tenant-a --wait --preserve-nodeports --resource-modifier-configmap adopt-disks \
+	--exclude-resources guestclusters,pods,virtualmachineinstances,virtualmachineinstancemigrations,endpoints,endpointslices | completed
+velero restore create --from-backup tenant-a --wait --include-resources guestclusters | completed
+settle
+
+step it is the same guest, with a new admin group
+eventually Forbidden eval 'guest get nodes || true'
+connect
+diff <(echo "$before") - <<< "$(identity)"
+field guestcluster/prod .status.originalUID | has "$uid"
+
+step deleting it leaves nothing
+kubectl -n tenant-a delete guestcluster prod
+eventually 'No resources' kubectl -n tenant-a get vm,dv,pvc,secret,service -l guestcluster.dev/cluster
+kubectl patch pv "${volumes[@]}" -p '{"spec": {"persistentVolumeReclaimPolicy": "Delete"}}'
+velero restore delete --all --confirm
+kubectl delete namespace velero
