@@ -1,14 +1,21 @@
-//! Cached objects of the infrastructure cluster.
+//! Cached objects of the infrastructure cluster, and their conversion to the planner's types.
 
 pub(crate) mod architecture;
 pub(crate) mod backups;
 pub(crate) mod capacity;
 pub mod capi_machines;
 pub(crate) mod capi_stores;
+pub(crate) mod classes;
+pub(crate) mod convert;
 pub mod csi;
 pub(crate) mod drains;
+pub(crate) mod guest_backups;
+pub(crate) mod guest_volumes;
 pub mod host_pod;
 pub(crate) mod host_snapshots;
+pub(crate) mod machines;
+pub(crate) mod node_images;
+pub(crate) mod storage;
 pub mod stores;
 pub mod sync;
 pub mod views;

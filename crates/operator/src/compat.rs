@@ -65,7 +65,7 @@ pub mod root {
 
     #[deprecated]
     pub mod leader {
-        pub use crate::controllers::leader::Leader;
+        pub use crate::writes::leader::Leader;
     }
 
     #[deprecated]

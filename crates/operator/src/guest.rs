@@ -1,5 +1,6 @@
 //! Clients for the API servers and etcd members of guests.
 
+pub(crate) mod addresses;
 pub mod api;
 pub mod client_cache;
 pub mod etcd;

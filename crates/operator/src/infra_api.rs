@@ -1,5 +1,8 @@
 //! Reads unwatched objects of the infrastructure cluster.
 
+pub(crate) mod claims;
+pub(crate) mod console;
+
 use std::collections::BTreeMap;
 
 use guestcluster_shell::apply::{Object, Writer};

@@ -1,13 +1,16 @@
 //! Controllers for GuestCluster, HostMaintenance and Cluster API.
 //!
 //! Imports point one way: [`startup`] → [`controllers`] → [`n_plus_one`] → [`cache`] and [`guest`].
+//! `docs/dev/architecture.md` lists all layers, and `cargo xtask check layers` enforces them.
 
+mod backup_pods;
 pub mod cache;
 mod capk_detection;
 mod compat;
 pub mod controllers;
 pub mod error;
 pub mod guest;
+mod handoff;
 mod infra_api;
 pub mod json_pointer;
 mod mutex;
@@ -15,7 +18,9 @@ pub mod n_plus_one;
 pub mod secrets;
 pub mod snapshot;
 pub mod startup;
+mod timing;
 mod warning_events;
+mod writes;
 
 pub use controllers::backup::subcommands;
 pub use error::Error;

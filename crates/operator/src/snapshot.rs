@@ -20,10 +20,10 @@ use crate::cache::capi_machines::{Caches, CapiMachines};
 use crate::cache::stores::Stores;
 use crate::cache::{architecture, capacity, capi_stores, host_pod};
 use crate::capk_detection::CapkDetector;
-use crate::controllers::DEBOUNCE;
 use crate::controllers::guest_cluster::observe::cached::without_probes;
 use crate::infra_api::{Cached, Namespaced};
 use crate::n_plus_one::fleet;
+use crate::timing::DEBOUNCE;
 
 /// A failed list request.
 #[derive(Debug, thiserror::Error)]

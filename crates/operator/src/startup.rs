@@ -1,6 +1,7 @@
 //! Starts the watches, leader election and controllers, and runs them until shutdown.
 
 pub mod args;
+mod contexts;
 mod election;
 pub mod gauges;
 mod pod_mtu;
@@ -31,14 +32,13 @@ use crate::cache::capi_machines::CapiMachines;
 use crate::cache::sync::{SyncGate, wait_for_sync};
 use crate::controllers::guest_cluster::state::ClusterStates;
 use crate::controllers::guest_cluster::{Context, etcd};
-use crate::controllers::leader::{API_TIMEOUT, Leader};
-use crate::controllers::{
-    DEBOUNCE, STALL_TIMEOUT, addons, backup, baking, capi, class, host_maintenance,
-};
+use crate::controllers::{addons, backup, baking, capi, class, host_maintenance};
 use crate::guest::client_cache::ClientCache;
 use crate::n_plus_one::Analyzer;
 use crate::secrets::SecretReader;
 use crate::secrets::key_pool::KeyPool;
+use crate::timing::{DEBOUNCE, STALL_TIMEOUT};
+use crate::writes::leader::{API_TIMEOUT, Leader};
 use args::Args;
 use election::Election;
 use tasks::Tasks;
@@ -99,14 +99,16 @@ pub async fn run(args: Args) -> anyhow::Result<Cause> {
         tasks.fill_keys(fill_keys);
         tasks.monitor_hosts(&context, &queues.clusters);
         tasks.analyze(&context, &queues.clusters, &capi);
-        let hosts = maintenance_context(&context, capi, &identity);
+        let hosts = contexts::maintenance(&context, capi, &identity);
         let (health, guests) = (&diagnostics.health, queues.clusters.clone());
+        let (addons, baking) = (contexts::addons(&context), contexts::baking(&context));
+        let (class, backup) = (contexts::class(&context), contexts::backup(&context));
         tokio::join!(
-            addons::run(&context, guests.clone(), health, &shutdown),
+            addons::run(&addons, guests.clone(), health, &shutdown),
             run_controllers(&args, &diagnostics, queues, &context, &hosts, &shutdown),
-            baking::run(&context, &guests, health, &shutdown),
-            class::run(&context, watches.classes, health, &shutdown),
-            backup::run(&context, watches.backups, &guests, health, &shutdown),
+            baking::run(&baking, &guests, health, &shutdown),
+            class::run(&class, watches.classes, health, &shutdown),
+            backup::run(&backup, watches.backups, &guests, health, &shutdown),
         );
     }
     let cause = shutdown.requested().await;
@@ -182,25 +184,6 @@ fn settings(args: &Args) -> Settings {
     }
 }
 
-fn maintenance_context(
-    context: &Context,
-    capi: CapiMachines,
-    identity: &str,
-) -> host_maintenance::Context {
-    host_maintenance::Context {
-        client: context.client.clone(),
-        ledger: context.stores.maintenance_ledger(),
-        stores: context.stores.clone(),
-        writer: Writer::new(managers::OPERATOR, API_TIMEOUT),
-        status_writer: Writer::new(managers::STATUS, API_TIMEOUT),
-        forecast: context.forecast.clone(),
-        bridged: capi,
-        asked: host_maintenance::FirstSeen::default(),
-        leader: context.leader.clone(),
-        events: Events::new(context.client.clone(), NAME, identity),
-    }
-}
-
 async fn run_controllers(
     args: &Args,
     diagnostics: &Diagnostics,
@@ -225,7 +208,7 @@ async fn run_controllers(
         |key: NamespacedName| async move { maintenance.reconcile(&key).await };
     let provider = async {
         if args.capk_provider {
-            let config = provider_config(context, &maintenance.bridged);
+            let config = contexts::provider(context, &maintenance.bridged);
             capi::serve(config, &diagnostics.health, shutdown).await;
         }
     };
@@ -238,24 +221,6 @@ async fn run_controllers(
     let (clusters, maintenances) = (cancelled.0.len(), cancelled.1.len());
     if clusters + maintenances > 0 {
         warn!(clusters, maintenances, "reconciles cancelled by shutdown");
-    }
-}
-
-fn provider_config(context: &Context, capi: &CapiMachines) -> capi::ProviderConfig {
-    capi::ProviderConfig {
-        client: context.client.clone(),
-        hosts: context.stores.hosts.clone(),
-        maintenances: context.stores.maintenances.clone(),
-        priority_classes: context.stores.priority_classes.clone(),
-        bridged: capi.clone(),
-        forecast: context.forecast.clone(),
-        secrets: context.secrets.clone(),
-        writers: [
-            Writer::new(managers::PROVIDER, API_TIMEOUT),
-            Writer::new(managers::PROVIDER_STATUS, API_TIMEOUT),
-            context.guest_calls.clone(),
-        ],
-        leader: context.leader.clone(),
     }
 }
 

@@ -1,7 +1,6 @@
 //! The add-on controller. It has its own queue, so that a slow or broken add-on delays no repair.
 
 mod client;
-pub(crate) mod requests;
 mod response;
 mod sources;
 #[cfg(test)]
@@ -17,12 +16,13 @@ use guestcluster_shell::health::Health;
 use guestcluster_shell::queue::{Limits, Loop, Queue, Requeue};
 use guestcluster_shell::shutdown::Shutdown;
 
-use super::STALL_TIMEOUT;
-use super::guest_cluster::Context;
-use super::leader::WRITE_TIMEOUT;
 use crate::error::Error;
+use crate::guest::client_cache::ClientCache;
+use crate::handoff::addons::{AddonSyncs, Guest};
+use crate::infra_api::InfraApi;
+use crate::timing::STALL_TIMEOUT;
+use crate::writes::leader::{Leader, WRITE_TIMEOUT};
 use client::ObjectClient;
-use requests::Guest;
 
 /// Neither the sources nor the applied objects are watched.
 const SYNC_INTERVAL: Duration = Duration::from_secs(60);
@@ -32,9 +32,17 @@ const RETRY_STEP: Duration = Duration::from_secs(1);
 const CONCURRENCY: NonZeroUsize = NonZeroUsize::MIN.saturating_add(3);
 const SYNC_TIMEOUT: Duration = Duration::from_secs(300);
 
+/// What the controller borrows from the operator.
+pub(crate) struct Context<'a> {
+    pub infra: InfraApi<'a>,
+    pub clients: &'a ClientCache,
+    pub leader: &'a Leader,
+    pub syncs: &'a AddonSyncs,
+}
+
 /// Syncs add-ons until shutdown, and adds a guest to `clusters` when its result changes.
 pub(crate) async fn run(
-    context: &Context,
+    context: &Context<'_>,
     clusters: Queue<NamespacedName>,
     health: &Health,
     shutdown: &Shutdown,
@@ -45,7 +53,7 @@ pub(crate) async fn run(
         ..Limits::default()
     };
     Loop::new(
-        context.memories.addons.queue.clone(),
+        context.syncs.queue.clone(),
         limits,
         Jitter::from_seed(rand::random()),
     )
@@ -56,11 +64,11 @@ pub(crate) async fn run(
 }
 
 async fn reconcile(
-    context: &Context,
+    context: &Context<'_>,
     clusters: &Queue<NamespacedName>,
     key: NamespacedName,
 ) -> Result<Requeue, Error> {
-    let syncs = &context.memories.addons;
+    let syncs = context.syncs;
     let Some(Guest {
         request, target, ..
     }) = syncs.get(&key)
@@ -70,8 +78,8 @@ async fn reconcile(
     let may_write =
         || context.leader.check().is_ok() && syncs.if_current(&key, &request, |_| ()).is_some();
     let result = async {
-        let addons = sources::load(context.infra(), &request).await?;
-        let client = context.doors.uncached(&target, WRITE_TIMEOUT).await?;
+        let addons = sources::load(context.infra, &request).await?;
+        let client = context.clients.uncached(&target, WRITE_TIMEOUT).await?;
         sync::sync(ObjectClient::new(client, &may_write), &addons, &request).await
     };
     let result = Box::pin(result).await;

@@ -2,9 +2,6 @@
 
 pub(crate) mod gauges;
 mod input;
-pub(crate) mod pod;
-pub(crate) mod storage;
-pub(crate) mod stores;
 pub mod subcommands;
 mod volumes;
 
@@ -17,12 +14,13 @@ use guestcluster_planner::backup::pod::Pods;
 use guestcluster_planner::backup::{
     Input, Step, Storage, Task, TaskPod, next_step_with, record, warning,
 };
+use guestcluster_planner::desired::Settings;
 use guestcluster_shell::NamespacedName;
-use guestcluster_shell::apply::{Deleted, Target};
+use guestcluster_shell::apply::{Deleted, Target, Writer};
 use guestcluster_shell::backoff::Jitter;
 use guestcluster_shell::clock::{monotonic, now};
 use guestcluster_shell::error::{Class, Classify};
-use guestcluster_shell::events::{EventRecord, Severity};
+use guestcluster_shell::events::{EventRecord, Events, Severity};
 use guestcluster_shell::expectations::Expectations;
 use guestcluster_shell::health::Health;
 use guestcluster_shell::queue::{Limits, Loop, Queue, Requeue};
@@ -32,23 +30,35 @@ use kube::api::PropagationPolicy;
 use kube::{Api, ResourceExt};
 use tracing::info;
 
-use super::STALL_TIMEOUT;
-use super::guest_cluster::status::Reporter;
+use crate::backup_pods::adapt_pod;
+use crate::backup_pods::storage::{check_storage, read_storage};
 use crate::cache::backups::next_location;
-use crate::cache::stores::{STALE_CACHE_RETRY, is_behind};
-use crate::controllers::guest_cluster::Context;
+use crate::cache::guest_backups::guest_of_pod;
+use crate::cache::stores::{STALE_CACHE_RETRY, Stores, is_behind};
 use crate::error::Error;
-use crate::infra_api::{Namespaced, has_label};
-use pod::adapt_pod;
-use storage::check_storage;
-use stores::guest_of_pod;
+use crate::infra_api::{InfraApi, Namespaced, has_label};
+use crate::secrets::SecretReader;
+use crate::timing::STALL_TIMEOUT;
+use crate::writes::leader::Leader;
+use crate::writes::status::StatusWriter;
 
 /// Shorter than the minute between reconciles.
 const STORAGE_MAX_AGE: Duration = Duration::from_secs(20);
 
+/// What the controller borrows from the operator.
+pub(crate) struct Context<'a> {
+    pub infra: InfraApi<'a>,
+    pub stores: &'a Stores,
+    pub settings: &'a Settings,
+    pub secrets: &'a SecretReader,
+    pub leader: &'a Leader,
+    pub status_writer: &'a Writer,
+    pub events: &'a Events,
+}
+
 /// Runs the controller until shutdown.
 pub(crate) async fn run(
-    context: &Context,
+    context: &Context<'_>,
     queue: Queue<NamespacedName>,
     clusters: &Queue<NamespacedName>,
     health: &Health,
@@ -75,7 +85,7 @@ pub(crate) async fn run(
 
 /// One reconcile of a guest's backups.
 struct Reconcile<'a> {
-    context: &'a Context,
+    context: &'a Context<'a>,
     /// This controller's writes that the stores may not reflect yet.
     expectations: &'a Expectations,
     /// The queue of the controller that reports `BackupHealthy`.
@@ -85,7 +95,7 @@ struct Reconcile<'a> {
 
 impl Reconcile<'_> {
     async fn run(self) -> Result<Requeue, Error> {
-        let stores = &self.context.stores;
+        let stores = self.context.stores;
         if is_behind(self.expectations, &self.guest) {
             return Ok(Requeue::After(STALE_CACHE_RETRY));
         }
@@ -136,12 +146,12 @@ impl Reconcile<'_> {
         let Some((cluster, location)) = cluster.zip(cluster.and_then(next_location)) else {
             return Ok(Storage::default());
         };
-        let (infra, stores) = (self.context.infra(), &self.context.stores);
+        let (infra, stores) = (self.context.infra, self.context.stores);
         let checks = &stores.backup_storage;
         if let Some(recent) = checks.get(cluster, STORAGE_MAX_AGE) {
             return Ok(recent);
         }
-        let result = storage::read_storage(infra, &self.guest.namespace, &location).await?;
+        let result = read_storage(infra, &self.guest.namespace, &location).await?;
         let has_changed = checks.get(cluster, Duration::MAX).as_ref() != Some(&result);
         checks.put(&self.guest, location, result.clone());
         if has_changed {
@@ -213,7 +223,7 @@ impl Reconcile<'_> {
                 missing("the operator does not run in a Pod: start it with --image")
             })?,
         };
-        let (infra, stores) = (self.context.infra(), &self.context.stores);
+        let (infra, stores) = (self.context.infra, self.context.stores);
         let namespace = stores
             .namespaces
             .get(&NamespacedName::new("", &self.guest.namespace));
@@ -241,7 +251,7 @@ impl Reconcile<'_> {
         };
         adapt_pod(
             stores,
-            &self.context.settings,
+            self.context.settings,
             &self.guest.namespace,
             &mut pod,
         );
@@ -261,11 +271,12 @@ impl Reconcile<'_> {
             )
             .await?;
         }
-        let reporter = Reporter {
+        let writer = StatusWriter {
             expectations: self.expectations,
-            ..self.context.reporter()
+            writer: self.context.status_writer,
+            leader: self.context.leader,
         };
-        if reporter
+        if writer
             .apply(&self.guest, &self.api(), backup, status)
             .await?
         {
@@ -278,7 +289,7 @@ impl Reconcile<'_> {
                     text: text.to_owned(),
                     about: None,
                 };
-                reporter.events.publish(backup, event).await;
+                self.context.events.publish(backup, event).await;
             }
         }
         Ok(())
@@ -288,6 +299,7 @@ impl Reconcile<'_> {
         self.context.leader.check()?;
         let created: K = self
             .context
+            .infra
             .writer
             .create(&self.api(), manifest)
             .await?
@@ -333,14 +345,19 @@ impl Reconcile<'_> {
             resource_version: None,
             propagation: PropagationPolicy::Background,
         };
-        Ok(self.context.writer.delete(&self.api(), target).await?)
+        Ok(self
+            .context
+            .infra
+            .writer
+            .delete(&self.api(), target)
+            .await?)
     }
 
     async fn read<K: Namespaced>(&self, name: &str) -> Result<Option<K>, Error> {
-        Ok(self.context.writer.read(&self.api(), name).await?)
+        Ok(self.context.infra.writer.read(&self.api(), name).await?)
     }
 
     fn api<K: Namespaced>(&self) -> Api<K> {
-        Api::namespaced(self.context.client.clone(), &self.guest.namespace)
+        self.context.infra.api(&self.guest.namespace)
     }
 }

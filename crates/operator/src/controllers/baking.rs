@@ -3,15 +3,16 @@
 //! All lasting state is on the image's DataVolume, so a bake outlives the operator.
 
 mod execute;
-pub(crate) mod observe;
+mod observe;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use guestcluster_api::GuestCluster;
 use guestcluster_planner::Blocker;
-use guestcluster_planner::baking::{self, Bake, BakeKey, Retention, Write, baked_specs};
+use guestcluster_planner::baking::{self, Bake, BakeKey, Retention, Write};
+use guestcluster_planner::desired::Settings;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::backoff::Jitter;
 use guestcluster_shell::clock::{monotonic, now};
@@ -21,75 +22,62 @@ use guestcluster_shell::queue::{Limits, Loop, Queue, Requeue};
 use guestcluster_shell::shutdown::Shutdown;
 use tracing::warn;
 
-use super::STALL_TIMEOUT;
-use super::failed_writes::FailedWrites;
-use super::guest_cluster::Context;
-use super::guest_cluster::observe::infra;
-use crate::cache::stores::{STALE_CACHE_RETRY, is_behind};
+use crate::cache::storage::storage;
+use crate::cache::stores::{STALE_CACHE_RETRY, Stores, is_behind};
 use crate::error::Error;
+use crate::handoff::bakes::{Bakes, key, needs};
+use crate::infra_api::InfraApi;
 use crate::mutex::lock;
+use crate::timing::STALL_TIMEOUT;
+use crate::writes::failed_writes::FailedWrites;
+use crate::writes::leader::Leader;
 
-/// Every status write of a guest enqueues the controller.
-const DEBOUNCE: Duration = Duration::from_millis(300);
 /// A console cannot be watched.
 const BUILDER_POLL: Duration = Duration::from_secs(2);
 /// Nothing reports that an orphaned guest's disks are gone.
 const UNUSED_POLL: Duration = Duration::from_secs(60);
 
-/// The controller's queue, and what it reports to guests.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Bakes {
-    queue: Queue<NamespacedName>,
-    progress: Arc<Mutex<BTreeMap<BakeKey, Blocker>>>,
-    retention: Arc<Mutex<Retention>>,
-    failed_writes: Arc<Mutex<FailedWrites>>,
+/// What the controller borrows from the operator.
+pub(crate) struct Context<'a> {
+    pub infra: InfraApi<'a>,
+    pub stores: &'a Stores,
+    pub settings: &'a Settings,
+    pub leader: &'a Leader,
+    pub bakes: &'a Bakes,
 }
 
-impl Bakes {
-    pub(crate) fn enqueue(&self) {
-        self.queue.add_after(key(), DEBOUNCE);
-    }
-}
-
-fn key() -> NamespacedName {
-    NamespacedName::new("", "node-images")
-}
-
-/// Returns whether the guest, or its restore, needs or keeps a baked image of this version.
-pub(crate) fn needs(cluster: &GuestCluster, version: &str) -> bool {
-    let mut listed = cluster.status.iter().flat_map(|status| &status.node_images);
-    baked_specs(cluster).any(|spec| spec.version == version)
-        || listed.any(|image| image.version == version)
-}
-
-/// Returns whether the guest needs any baked image.
-pub(crate) fn concerns(cluster: &GuestCluster) -> bool {
-    baked_specs(cluster).next().is_some()
+/// What the controller remembers between reconciles.
+struct State {
+    expectations: Expectations,
+    retention: Mutex<Retention>,
+    failed_writes: Mutex<FailedWrites>,
 }
 
 /// Runs the controller until shutdown.
 pub(crate) async fn run(
-    context: &Context,
+    context: &Context<'_>,
     guests: &Queue<NamespacedName>,
     health: &Health,
     shutdown: &Shutdown,
 ) {
-    let expectations = &Expectations::new().with(&context.stores.node_images);
-    let queue = context.memories.bakes.queue.clone();
+    let state = &State {
+        expectations: Expectations::new().with(&context.stores.node_images),
+        retention: Mutex::default(),
+        failed_writes: Mutex::default(),
+    };
+    let queue = context.bakes.queue.clone();
     Loop::new(queue, Limits::default(), Jitter::from_seed(rand::random()))
         .heartbeat(health.heartbeat("baking", STALL_TIMEOUT))
-        .run(shutdown, |_| {
-            Box::pin(reconcile(context, expectations, guests))
-        })
+        .run(shutdown, |_| Box::pin(reconcile(context, state, guests)))
         .await;
 }
 
 async fn reconcile(
-    context: &Context,
-    expectations: &Expectations,
+    context: &Context<'_>,
+    state: &State,
     queue: &Queue<NamespacedName>,
 ) -> Result<Requeue, Error> {
-    let stores = &context.stores;
+    let (stores, expectations) = (context.stores, &state.expectations);
     if !stores.node_images.is_ready() || !stores.disks.is_ready() || is_behind(expectations, &key())
     {
         return Ok(Requeue::After(STALE_CACHE_RETRY));
@@ -97,19 +85,19 @@ async fn reconcile(
     let images = observe::with_builders(context).await;
     let guests = stores.clusters.all();
     let guests: Vec<_> = guests.iter().map(AsRef::as_ref).collect();
-    let infra = &infra::storage(stores);
-    let mut plan = baking::plan(&context.settings, infra, &guests, &images, now());
+    let infra = &storage(stores);
+    let mut plan = baking::plan(context.settings, infra, &guests, &images, now());
     for images in [&mut plan.unused, &mut plan.spare] {
         images.retain(|image| !observe::has_clone(stores, image));
     }
     let surplus = {
-        let mut retention = lock(&context.memories.bakes.retention);
+        let mut retention = lock(&state.retention);
         let quotas = |namespace: &str| observe::quotas(stores, namespace);
         let displaced = retention.displaced(&mut plan, infra, &guests, quotas, now());
         [
             plan.replaced,
             displaced,
-            retention.expired(&context.settings, plan.unused, now()),
+            retention.expired(context.settings, plan.unused, now()),
         ]
         .concat()
     };
@@ -122,7 +110,7 @@ async fn reconcile(
     }
     let mut progress = BTreeMap::new();
     for (key, mut bake) in plan.bakes.into_iter().chain(plan.others) {
-        if let Some(error) = write(context, expectations, &key, &bake).await {
+        if let Some(error) = write(context, state, &key, &bake).await {
             bake.reject(&key, &error);
         }
         progress.entry(key).or_insert(bake.progress);
@@ -143,18 +131,18 @@ async fn reconcile(
 
 /// Returns the error of writes that keep failing.
 async fn write(
-    context: &Context,
-    expectations: &Expectations,
+    context: &Context<'_>,
+    state: &State,
     (namespace, version): &BakeKey,
     bake: &Bake<'_>,
 ) -> Option<String> {
     let (id, failed) = (
         format!("{namespace}/{version}/{}", bake.id),
-        &context.memories.bakes.failed_writes,
+        &state.failed_writes,
     );
     let is_due = lock(failed).backoff(&id, monotonic()).is_none();
     if is_due {
-        let result = execute::run(context, expectations, namespace, &bake.writes).await;
+        let result = execute::run(context, &state.expectations, namespace, &bake.writes).await;
         let error = result
             .err()
             .inspect(|error| warn!(%error, id, "cannot bake node image"));
@@ -165,15 +153,12 @@ async fn write(
 
 /// Enqueues the guests whose bake has news.
 fn publish(
-    context: &Context,
+    context: &Context<'_>,
     progress: &BTreeMap<BakeKey, Blocker>,
     guests: &[&GuestCluster],
     queue: &Queue<NamespacedName>,
 ) {
-    let before = std::mem::replace(
-        &mut *lock(&context.memories.bakes.progress),
-        progress.clone(),
-    );
+    let before = std::mem::replace(&mut *lock(&context.bakes.progress), progress.clone());
     for ((namespace, version), _) in progress
         .iter()
         .filter(|(key, new)| before.get(*key) != Some(new))

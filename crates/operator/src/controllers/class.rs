@@ -1,35 +1,45 @@
 //! The controller of classes and their rollouts. It only writes their status.
 
-pub(super) mod admission;
 mod rollout;
-mod stores;
 
 use std::time::Duration;
 
 use guestcluster_planner::class::class_status;
 use guestcluster_shell::NamespacedName;
+use guestcluster_shell::apply::Writer;
 use guestcluster_shell::backoff::Jitter;
 use guestcluster_shell::clock::now;
+use guestcluster_shell::events::Events;
 use guestcluster_shell::expectations::Expectations;
 use guestcluster_shell::health::Health;
 use guestcluster_shell::queue::{Limits, Loop, Queue, Requeue};
 use guestcluster_shell::shutdown::Shutdown;
 use kube::Api;
 
-use super::STALL_TIMEOUT;
-use super::guest_cluster::Context;
-use super::guest_cluster::status::Reporter;
-use crate::cache::stores::{STALE_CACHE_RETRY, is_behind};
+use crate::cache::stores::{STALE_CACHE_RETRY, Stores, is_behind};
 use crate::error::Error;
+use crate::infra_api::InfraApi;
+use crate::timing::STALL_TIMEOUT;
+use crate::writes::leader::Leader;
+use crate::writes::status::StatusWriter;
 
 /// How often an unfinished rollout checks its timers and the infrastructure's versions.
 const ROLLOUT_POLL: Duration = Duration::from_secs(5);
 /// How often a class checks whether an image refresh is due.
 const REFRESH_POLL: Duration = Duration::from_secs(60);
 
+/// What the controller borrows from the operator.
+pub(crate) struct Context<'a> {
+    pub infra: InfraApi<'a>,
+    pub stores: &'a Stores,
+    pub leader: &'a Leader,
+    pub status_writer: &'a Writer,
+    pub events: &'a Events,
+}
+
 /// Runs the controller until shutdown. The queue holds class names.
 pub(crate) async fn run(
-    context: &Context,
+    context: &Context<'_>,
     queue: Queue<NamespacedName>,
     health: &Health,
     shutdown: &Shutdown,
@@ -37,16 +47,17 @@ pub(crate) async fn run(
     let expectations = &Expectations::new()
         .with(&context.stores.classes)
         .with(&context.stores.rollouts);
-    let reporter = Reporter {
+    let writer = StatusWriter {
         expectations,
-        ..context.reporter()
+        writer: context.status_writer,
+        leader: context.leader,
     };
     Loop::new(queue, Limits::default(), Jitter::from_seed(rand::random()))
         .heartbeat(health.heartbeat("class", STALL_TIMEOUT))
         .run(shutdown, |key| {
             Reconcile {
                 context,
-                reporter,
+                writer,
                 key,
             }
             .run()
@@ -55,16 +66,15 @@ pub(crate) async fn run(
 }
 
 struct Reconcile<'a> {
-    context: &'a Context,
-    /// With this controller's expectations.
-    reporter: Reporter<'a>,
+    context: &'a Context<'a>,
+    writer: StatusWriter<'a>,
     key: NamespacedName,
 }
 
 impl Reconcile<'_> {
     async fn run(self) -> Result<Requeue, Error> {
-        let stores = &self.context.stores;
-        if !stores.classes.is_ready() || is_behind(self.reporter.expectations, &self.key) {
+        let stores = self.context.stores;
+        if !stores.classes.is_ready() || is_behind(self.writer.expectations, &self.key) {
             return Ok(Requeue::After(STALE_CACHE_RETRY));
         }
         let mut guests = stores.clusters.all();
@@ -77,10 +87,10 @@ impl Reconcile<'_> {
         let class = stores.classes.get(&self.key);
         if let Some(class) = class.as_deref() {
             let (api, status) = (
-                Api::all(self.context.client.clone()),
+                Api::all(self.context.infra.client.clone()),
                 class_status(class, &guests, now()),
             );
-            self.reporter.apply(&self.key, &api, class, &status).await?;
+            self.writer.apply(&self.key, &api, class, &status).await?;
         }
         if self.advance_rollouts(class.as_deref(), &guests).await? {
             return Ok(Requeue::After(ROLLOUT_POLL));

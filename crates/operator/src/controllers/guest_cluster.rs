@@ -7,12 +7,13 @@
 //! - An unchanged cluster causes no writes.
 //! - Cluster-scoped objects orphaned by a deleted cluster are removed.
 
+mod admission;
 mod autoscaler;
 mod context;
 mod credentials;
 mod drift;
 pub(crate) mod etcd;
-pub(super) mod events;
+mod events;
 mod execute;
 mod gateway;
 mod guest_clients;
@@ -26,9 +27,9 @@ mod restore;
 mod scope;
 mod security;
 pub mod state;
-pub(super) mod status;
+mod status;
 mod targets;
-pub(crate) mod volumes;
+mod volumes;
 
 use std::time::Duration;
 
@@ -42,8 +43,8 @@ use tracing::{debug, info};
 
 use crate::cache::architecture;
 use crate::cache::stores::{STALE_CACHE_RETRY, is_behind};
-use crate::controllers::class::admission::Admission;
 use crate::error::Error;
+use admission::Admission;
 pub use context::Context;
 use scope::{Execution, Reconcile, Scope};
 use state::ClusterState;

@@ -36,11 +36,11 @@ use tracing::info;
 use crate::cache::capi_machines::CapiMachines;
 use crate::cache::drains::drains;
 use crate::cache::stores::{STALE_CACHE_RETRY, Stores, is_behind};
-use crate::controllers::leader::Leader;
 use crate::error::Error;
 use crate::json_pointer;
 use crate::mutex::lock;
 use crate::n_plus_one::Analyzer;
+use crate::writes::leader::Leader;
 
 /// State shared by all HostMaintenance reconciles.
 pub struct Context {

@@ -9,8 +9,8 @@ use tokio::sync::oneshot;
 use tracing::error;
 
 use super::NAME;
-use crate::controllers::leader::Leader;
 use crate::startup::args::Args;
+use crate::writes::leader::Leader;
 
 pub(super) struct Election {
     pub leader: Leader,

@@ -52,10 +52,10 @@ use crate::cache::host_pod::{self, HostPod};
 use crate::cache::stores::Stores;
 use crate::cache::sync::SyncGate;
 use crate::cache::views::{slim, slim_volume};
-use crate::controllers::DEBOUNCE;
 use crate::controllers::guest_cluster::state::ClusterStates;
 use crate::infra_api::Cached;
 use crate::n_plus_one::Analyzer;
+use crate::timing::DEBOUNCE;
 use triggers::{HostChanges, Triggers};
 
 /// A class is enqueued by every change of its guests.
@@ -296,7 +296,7 @@ impl Builder<'_> {
     /// A tenant can make each object a megabyte, so pages are small.
     fn backups(&mut self) -> Store<GuestClusterBackup> {
         let watch = Watch::new(self.all())
-            .slim(crate::controllers::backup::stores::slim)
+            .slim(crate::cache::guest_backups::slim)
             .page_size(20);
         self.add(watch, false, Triggers::backup)
     }

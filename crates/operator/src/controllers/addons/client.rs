@@ -16,8 +16,8 @@ use kube::core::Status;
 use serde_json::{Value, json};
 
 use super::response;
-use crate::controllers::leader::WRITE_TIMEOUT;
 use crate::error::Error;
+use crate::writes::leader::WRITE_TIMEOUT;
 
 /// In the guest, so that it has the objects of a restored guest. A Secret, because it
 /// has digests of Secrets.

@@ -9,9 +9,9 @@ use guestcluster_planner::addons::{Addon, Request, Source};
 use guestcluster_shell::apply::Writer;
 use serde_json::{Value, json};
 
-use super::requests::{AddonSyncs, ERRORS_UNTIL_REPORTED};
 use super::*;
 use crate::guest::client_cache::ClientKey;
+use crate::handoff::addons::{AddonSyncs, ERRORS_UNTIL_REPORTED};
 use crate::infra_api::InfraApi;
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";

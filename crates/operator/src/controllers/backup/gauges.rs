@@ -11,8 +11,8 @@ use guestcluster_shell::clock::now;
 use guestcluster_shell::metrics::Sink;
 use k8s_openapi::jiff::Timestamp;
 
-use super::stores::guest_of;
 use crate::cache::backups::StorageChecks;
+use crate::cache::guest_backups::guest_of;
 use crate::cache::stores::Stores;
 
 const GAUGES: [(&str, &str); 4] = [

@@ -20,8 +20,9 @@ use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use serde_json::{Value, json};
 
 use super::Reconcile;
-use crate::controllers::guest_cluster::observe::cached::etcd_urls;
+use crate::cache::machines;
 use crate::error::Error;
+use crate::guest::addresses::etcd_urls;
 
 /// A Secret holds 1 MiB, including the client certificate.
 const MAX_PACKED_BYTES: usize = 1000 << 10;
@@ -37,7 +38,7 @@ impl Reconcile<'_> {
     ) -> Result<Value, Error> {
         let cluster = self.context.stores.clusters.get(&self.guest);
         let cluster = cluster.ok_or_else(|| Error::Gone("the guest was deleted".to_owned()))?;
-        let (desired, _) = Desired::parse_partial(&cluster, &self.context.settings);
+        let (desired, _) = Desired::parse_partial(&cluster, self.context.settings);
         let manifest = Manifest {
             cluster: desired.identity.name.clone(),
             namespace: desired.identity.namespace.clone(),
@@ -48,7 +49,8 @@ impl Reconcile<'_> {
             kubernetes_version: status.kubernetes_version.clone().unwrap_or_default(),
             ..Manifest::default()
         };
-        let members = etcd_urls(&self.context.stores, &cluster, &desired);
+        let (key, uid) = (&self.guest, &desired.identity.uid);
+        let members = etcd_urls(key, &machines::of_guest(self.context.stores, key, uid));
         let mut args = member_args(members, pods.backup.spec.machine.as_deref())?;
         args.push(format!("--manifest={}", json!(manifest)));
         let pod = pods.save(&args);
@@ -73,6 +75,7 @@ impl Reconcile<'_> {
         });
         self.context.leader.check()?;
         self.context
+            .infra
             .writer
             .create(&self.api::<Secret>(), &secret)
             .await?;

@@ -8,9 +8,9 @@ use guestcluster_shell::error::{Class, Classify};
 use serde_json::Value;
 
 use super::Reconcile;
-use crate::controllers::guest_cluster::observe::convert;
-use crate::controllers::guest_cluster::volumes::stored;
+use crate::cache::{convert, guest_volumes};
 use crate::error::Error;
+use crate::infra_api::claims::claim_like;
 
 impl Reconcile<'_> {
     /// Takes the next step, and returns whether there was one.
@@ -19,9 +19,10 @@ impl Reconcile<'_> {
         if statuses.all(|status| status.volumes.is_none()) {
             return Ok(false);
         }
-        let (stores, guest) = (&self.context.stores, &self.guest);
-        let disks = stored::volumes(&stores.disks, guest, labels::DISK_VOLUME, convert::disk);
-        let snapshots = stored::snapshots(stores, guest);
+        let (stores, guest) = (self.context.stores, &self.guest);
+        let disks =
+            guest_volumes::volumes(&stores.disks, guest, labels::DISK_VOLUME, convert::disk);
+        let snapshots = guest_volumes::snapshots(stores, guest);
         let Some(mut step) = volumes::next_step(input, &disks, snapshots.as_ref()) else {
             return Ok(false);
         };
@@ -37,16 +38,16 @@ impl Reconcile<'_> {
     }
 
     async fn create_snapshot(&self, volume: &str, mut manifest: Value) -> Result<(), Error> {
-        let claim = stored::claim_like(self.context.infra(), &self.guest.namespace, volume).await?;
+        let claim = claim_like(self.context.infra, &self.guest.namespace, volume).await?;
         manifest["metadata"]["annotations"][labels::CLAIM] = claim.to_string().into();
         self.create::<VolumeSnapshot>(&manifest).await
     }
 
     pub(super) async fn delete_snapshots(&self, backup: &GuestClusterBackup) -> Result<(), Error> {
-        let (stores, status) = (&self.context.stores, backup.status.as_ref());
+        let (stores, status) = (self.context.stores, backup.status.as_ref());
         let (Some(location), Some(snapshots)) = (
             status.and_then(|status| status.location.as_ref()),
-            stored::snapshots(stores, &self.guest),
+            guest_volumes::snapshots(stores, &self.guest),
         ) else {
             return Ok(());
         };

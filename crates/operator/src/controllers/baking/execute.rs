@@ -14,20 +14,20 @@ use kube::api::PropagationPolicy;
 use serde_json::json;
 use tracing::info;
 
-use crate::controllers::guest_cluster::Context;
+use super::Context;
 use crate::error::Error;
 use crate::infra_api::{InfraApi, Namespaced};
 use crate::json_pointer;
 
 /// Stops at the first failure.
 pub(super) async fn run(
-    context: &Context,
+    context: &Context<'_>,
     expectations: &Expectations,
     namespace: &str,
     writes: &[Write<'_>],
 ) -> Result<(), Error> {
     for write in writes {
-        let written = Box::pin(execute(context.infra(), namespace, write));
+        let written = Box::pin(execute(context.infra, namespace, write));
         if let Some(volume) = context.leader.guard(written).await? {
             expectations.wrote(&super::key(), &volume, monotonic());
         }

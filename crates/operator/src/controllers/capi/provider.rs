@@ -26,11 +26,11 @@ use super::{
 use crate::cache::capi_machines::{Caches, CapiMachines};
 use crate::cache::capi_stores::Watches;
 use crate::cache::sync::wait_for_sync;
-use crate::controllers::leader::Leader;
-use crate::controllers::{DEBOUNCE, STALL_TIMEOUT};
 use crate::mutex::lock;
 use crate::n_plus_one::Analyzer;
 use crate::secrets::SecretReader;
+use crate::timing::{DEBOUNCE, STALL_TIMEOUT};
+use crate::writes::leader::Leader;
 
 const CRD_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The provider's dependencies.

@@ -9,9 +9,9 @@ use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::Instant;
 
 use super::lookups::Lookups;
-use crate::controllers::failed_writes::FailedWrites;
-use crate::controllers::guest_cluster::state::DENIAL_TTL;
 use crate::mutex::lock;
+use crate::timing::DENIAL_TTL;
+use crate::writes::failed_writes::FailedWrites;
 
 /// When each status write was first postponed, by machine. `None` is the KubevirtCluster.
 pub type PendingStatus = BTreeMap<Option<String>, Instant>;

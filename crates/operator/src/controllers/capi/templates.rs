@@ -154,9 +154,9 @@ mod tests {
     use super::*;
     use crate::cache::capi_machines::CapiMachines;
     use crate::controllers::capi::{ProviderConfig, serve};
-    use crate::controllers::leader::Leader;
     use crate::n_plus_one::Analyzer;
     use crate::secrets::SecretReader;
+    use crate::writes::leader::Leader;
 
     /// Fakes an API server with CAPK's main-branch CRDs and one template. Sends patches to
     /// `written`.

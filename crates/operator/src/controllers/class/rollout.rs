@@ -18,7 +18,7 @@ impl Reconcile<'_> {
         class: Option<&GuestClusterClass>,
         guests: &[&GuestCluster],
     ) -> Result<bool, Error> {
-        let stores = &self.context.stores;
+        let stores = self.context.stores;
         let mut rollouts = stores.rollouts.all();
         rollouts.retain(|rollout| {
             *rollout.spec.class_name == *self.key.name
@@ -35,10 +35,8 @@ impl Reconcile<'_> {
                 infra,
                 now: now(),
             });
-            let api = Api::all(self.context.client.clone());
-            self.reporter
-                .apply(&self.key, &api, rollout, &status)
-                .await?;
+            let api = Api::all(self.context.infra.client.clone());
+            self.writer.apply(&self.key, &api, rollout, &status).await?;
             if rollout
                 .status
                 .as_ref()
@@ -69,8 +67,9 @@ impl Reconcile<'_> {
         let context = self.context;
         let call = "get the API server's version".to_owned();
         let version = context
+            .infra
             .writer
-            .with_timeout(call, context.client.apiserver_version())
+            .with_timeout(call, context.infra.client.apiserver_version())
             .await?;
         let hosts = context.stores.hosts.all();
         let kubelets = hosts

@@ -14,8 +14,8 @@ use kube::api::ListParams;
 use kube::{Resource, ResourceExt};
 use tracing::warn;
 
-use super::observe::convert;
 use super::scope::Scope;
+use crate::cache::convert;
 use crate::cache::stores::{Stores, of_cluster};
 use crate::infra_api::InfraApi;
 

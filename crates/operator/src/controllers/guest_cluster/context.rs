@@ -11,12 +11,13 @@ use super::guest_clients::GuestClients;
 use super::state::ClusterStates;
 use super::status::Reporter;
 use crate::cache::stores::Stores;
-use crate::controllers::leader::Leader;
 use crate::guest::client_cache::ClientCache;
 use crate::infra_api::InfraApi;
 use crate::n_plus_one::Analyzer;
 use crate::secrets::SecretReader;
 use crate::secrets::key_pool::KeyPool;
+use crate::writes::leader::Leader;
+use crate::writes::status::StatusWriter;
 
 /// State shared by all GuestCluster reconciles.
 pub struct Context {
@@ -76,12 +77,14 @@ impl Context {
         }
     }
 
-    pub(crate) const fn reporter(&self) -> Reporter<'_> {
+    pub(super) const fn reporter(&self) -> Reporter<'_> {
         Reporter {
             client: &self.client,
-            writer: &self.status_writer,
-            leader: &self.leader,
-            expectations: &self.ledger,
+            status: StatusWriter {
+                writer: &self.status_writer,
+                leader: &self.leader,
+                expectations: &self.ledger,
+            },
             events: &self.events,
         }
     }

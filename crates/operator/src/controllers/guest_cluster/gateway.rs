@@ -5,8 +5,8 @@ use guestcluster_planner::gateway::Route;
 use guestcluster_planner::render;
 use kube::ResourceExt;
 
-use super::observe::convert;
 use super::scope::Scope;
+use crate::cache::convert;
 use crate::cache::stores::{Stores, of_cluster};
 
 pub(super) fn route(stores: &Stores, scope: &Scope<'_>) -> Option<Route> {

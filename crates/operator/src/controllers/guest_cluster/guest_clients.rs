@@ -8,12 +8,13 @@ use guestcluster_shell::error::Error as CallError;
 
 use super::scope::Reconcile;
 use super::state::{ClusterState, ClusterStates};
-use super::targets::{etcd_endpoints, required_api_key};
-use crate::controllers::leader::WRITE_TIMEOUT;
+use super::targets::required_api_key;
 use crate::error::Error;
+use crate::guest::addresses::etcd_endpoints;
 use crate::guest::api::{Connection, GuestApi};
 use crate::guest::client_cache::{ClientCache, ClientKey};
 use crate::guest::etcd::{EtcdClient, MemberEndpoint};
+use crate::writes::leader::WRITE_TIMEOUT;
 
 #[derive(Clone, Copy)]
 pub(super) struct GuestClients<'a> {

@@ -16,8 +16,8 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::scope::Reconcile;
 use crate::cache::stores::Stores;
-use crate::controllers::failed_writes::FailedWrites;
 use crate::mutex::lock;
+use crate::writes::failed_writes::FailedWrites;
 use nodes::NotReadyNode;
 
 /// Guests are probed about once a minute. Results older than this are unknown.

@@ -11,8 +11,8 @@ use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::error::is_absent;
 use kube::{Resource, ResourceExt};
 
-use super::observe::convert::nic_record;
 use super::state::ClusterState;
+use crate::cache::convert::nic_record;
 use crate::cache::stores::{Stores, cluster_of};
 use crate::error::Error;
 use crate::infra_api::InfraApi;

@@ -3,10 +3,10 @@
 mod ca_secrets;
 pub(crate) mod cached;
 mod certificates;
-pub(crate) mod consoles;
-pub(crate) mod convert;
+mod consoles;
 mod diagnostics;
-pub(crate) mod infra;
+pub(super) mod infra;
+mod node_images;
 pub(super) mod ownership;
 mod probes;
 
@@ -17,7 +17,6 @@ use super::context::Context;
 use super::scope::Scope;
 use super::state::ClusterState;
 use super::{drift, etcd, load_balancers, networks, node_files, restore, targets, volumes};
-use crate::controllers::baking;
 
 impl Context {
     /// Observes a cluster, except for the hosts. Never fails: unreadable state is reported as unknown.
@@ -34,7 +33,8 @@ impl Context {
         observed.orphaned = ownership::probe_orphaned(api, scope, &observed).await;
         observed.backups = self.stores.backup_state(scope.cluster);
         observed.addons = self.memories.addons.report(scope.key);
-        observed.node_images = baking::observe::for_guest(self, scope.cluster);
+        let (site, bakes) = (&self.settings.node_images, &self.memories.bakes);
+        observed.node_images = node_images::for_guest(&self.stores, site, bakes, scope.cluster);
         observed.fleet = self.forecast.view(scope.key);
         observed.taken = state.name_conflicts(monotonic());
         observed.rejections = state.failed_writes.rejections(monotonic());

@@ -11,9 +11,9 @@ use kube::{Api, ResourceExt};
 use tracing::info;
 
 use crate::cache::stores::{Stores, cluster_of};
-use crate::controllers::leader::Leader;
 use crate::error::Error;
 use crate::infra_api::InfraApi;
+use crate::writes::leader::Leader;
 
 /// Deletes the MigrationPolicy of an earlier cluster with this name, and returns whether it
 /// did. `uid` identifies the current cluster.

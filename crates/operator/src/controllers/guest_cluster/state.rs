@@ -15,18 +15,17 @@ use guestcluster_shell::clock::Instant;
 use guestcluster_shell::queue::Queue;
 
 pub use super::etcd::tasks::EtcdTasks;
-use crate::controllers::addons::requests::AddonSyncs;
-use crate::controllers::baking::Bakes;
-use crate::controllers::failed_writes::FailedWrites;
 use crate::guest::host_monitor::HostMonitor;
+use crate::handoff::addons::AddonSyncs;
+use crate::handoff::bakes::Bakes;
 use crate::mutex::lock;
+use crate::timing::DENIAL_TTL;
 use crate::warning_events::RecentWarnings;
+use crate::writes::failed_writes::FailedWrites;
 pub use probes::{ProbeState, Probes, TOLERATED_FAILURES};
 
 /// How long a name conflict is cached before the create is retried.
 const NAME_CONFLICT_TTL: Duration = Duration::from_secs(30);
-/// How long an eviction denial is kept after the last attempt.
-pub(crate) const DENIAL_TTL: Duration = Duration::from_secs(60);
 
 /// In-memory state of one cluster.
 #[derive(Debug, Default)]
@@ -177,7 +176,7 @@ pub struct ClusterStates {
     /// Detects failed hosts between reconciles.
     pub hosts: HostMonitor,
     /// Serializes class admission.
-    pub(crate) admission: Arc<tokio::sync::Mutex<()>>,
+    pub(super) admission: Arc<tokio::sync::Mutex<()>>,
     pub(crate) addons: AddonSyncs,
     pub(crate) bakes: Bakes,
     pub(super) snapshots: crate::cache::host_snapshots::HostSnapshots,

@@ -6,7 +6,6 @@
 //!   change often, are written at most once per [`MIN_WRITE_INTERVAL`].
 //! - A Ready guest is reported as unreachable only after several failed probes, also after a restart.
 
-use std::fmt::Debug;
 use std::time::Duration;
 
 use guestcluster_api::operations::Power;
@@ -14,23 +13,18 @@ use guestcluster_api::{ConditionType, GuestCluster, GuestClusterStatus, labels};
 use guestcluster_planner::action::{Action, RestoreAction};
 use guestcluster_planner::hibernation::is_dormant;
 use guestcluster_shell::NamespacedName;
-use guestcluster_shell::apply::Object;
-use guestcluster_shell::apply::Writer;
-use guestcluster_shell::apply::{StatusWrite, TIMESTAMP_FIELDS, equal_ignoring};
+use guestcluster_shell::apply::{TIMESTAMP_FIELDS, equal_ignoring};
 use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::events::Events;
-use guestcluster_shell::expectations::Expectations;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::Client;
-use kube::core::object::HasStatus;
 use kube::{Api, ResourceExt};
-use serde::Serialize;
 
 use super::events::{publish_actions, publish_transitions};
 use super::scope::{Execution, Reconcile, Scope};
 use super::state::{ClusterState, Probes};
-use crate::controllers::leader::Leader;
 use crate::error::Error;
+use crate::writes::status::StatusWriter;
 
 pub(super) const PROBE_RETRY: Duration = Duration::from_secs(1);
 const MIN_WRITE_INTERVAL: Duration = Duration::from_secs(10);
@@ -70,11 +64,9 @@ enum Decision {
 
 /// Writes status and publishes events.
 #[derive(Clone, Copy)]
-pub(crate) struct Reporter<'a> {
+pub(super) struct Reporter<'a> {
     pub client: &'a Client,
-    pub writer: &'a Writer,
-    pub leader: &'a Leader,
-    pub expectations: &'a Expectations,
+    pub status: StatusWriter<'a>,
     pub events: &'a Events,
 }
 
@@ -163,31 +155,18 @@ impl Reporter<'_> {
         state: &mut ClusterState,
     ) -> Result<(), Error> {
         let (api, time) = (self.clusters(scope.key), monotonic());
-        if self.apply(scope.key, &api, scope.cluster, status).await? {
+        if self
+            .status
+            .apply(scope.key, &api, scope.cluster, status)
+            .await?
+        {
             state.status_written = Some(time);
         }
         Ok(())
     }
 
-    pub(crate) fn clusters(self, key: &NamespacedName) -> Api<GuestCluster> {
+    pub(super) fn clusters(self, key: &NamespacedName) -> Api<GuestCluster> {
         Api::namespaced(self.client.clone(), &key.namespace)
-    }
-
-    /// Returns whether the status was written.
-    pub(crate) async fn apply<K: Object + HasStatus<Status: Serialize>>(
-        self,
-        key: &NamespacedName,
-        api: &Api<K>,
-        object: &K,
-        status: &K::Status,
-    ) -> Result<bool, Error> {
-        self.leader.check()?;
-        let StatusWrite::Written(written) = self.writer.apply_status(api, object, status).await?
-        else {
-            return Ok(false);
-        };
-        self.expectations.wrote(key, written.as_ref(), monotonic());
-        Ok(true)
     }
 }
 

@@ -4,4 +4,3 @@ pub(super) mod attachments;
 pub(super) mod execute;
 mod guest_api;
 pub(super) mod observe;
-pub(crate) mod stored;

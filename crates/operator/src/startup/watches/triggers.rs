@@ -19,10 +19,10 @@ use kube::{Resource, ResourceExt};
 
 use super::Queues;
 use crate::cache::capi_machines::CapiMachines;
+use crate::cache::guest_backups::{guest_of, guest_of_pod};
 use crate::cache::stores::cluster_of;
-use crate::controllers::backup::stores::{guest_of, guest_of_pod};
-use crate::controllers::baking;
 use crate::controllers::guest_cluster::state::ClusterStates;
+use crate::handoff::bakes;
 use crate::n_plus_one::Analyzer;
 
 /// Infrastructure changes come in bursts.
@@ -49,7 +49,7 @@ impl Triggers {
         self.all_maintenances();
         self.queues.clusters.add(NamespacedName::of(cluster));
         self.backups.add(NamespacedName::of(cluster));
-        if baking::concerns(cluster) {
+        if bakes::concerns(cluster) {
             self.states.bakes.enqueue();
         }
         if let Some(class) = cluster.class().and_then(|class| class.name.as_ref()) {
@@ -171,7 +171,7 @@ impl Triggers {
         self.states.bakes.enqueue();
         let version = image.labels().get(guestcluster_api::labels::IMAGE);
         for cluster in
-            self.keys(|cluster| version.is_some_and(|version| baking::needs(cluster, version)))
+            self.keys(|cluster| version.is_some_and(|version| bakes::needs(cluster, version)))
         {
             self.queues.clusters.add(cluster);
         }

@@ -10,7 +10,7 @@ use kube::core::{ObjectMeta, PartialObjectMeta};
 use serde_json::{Value, json};
 
 use super::objects::Objects;
-use crate::controllers::guest_cluster::observe::convert::controller_uid;
+use crate::cache::convert::controller_uid;
 use crate::error::Error;
 
 /// Makes the GuestCluster the object's controller.

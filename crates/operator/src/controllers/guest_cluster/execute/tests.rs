@@ -20,7 +20,7 @@ use guestcluster_shell::apply::Writer;
 use guestcluster_shell::events::Events;
 use guestcluster_shell::lease::Leadership;
 use guestcluster_shell::metrics::ReconcileMetrics;
-use guestcluster_shell::queue::{Queue, Requeue};
+use guestcluster_shell::queue::Requeue;
 use http::{Method, Request, Response, StatusCode};
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
@@ -30,16 +30,15 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::*;
-use crate::cache::capi_machines::CapiMachines;
+use crate::cache::stores::Stores;
 use crate::controllers::guest_cluster::orphans::delete_policy;
 use crate::controllers::guest_cluster::scope::Scope;
 use crate::controllers::guest_cluster::state::ClusterStates;
-use crate::controllers::leader::{API_TIMEOUT, Leader};
 use crate::guest::client_cache::ClientCache;
 use crate::n_plus_one::Analyzer;
 use crate::secrets::SecretReader;
 use crate::secrets::key_pool::KeyPool;
-use crate::startup::watches::{Installed, Queues, Watches};
+use crate::writes::leader::{API_TIMEOUT, Leader};
 
 type Requests = Arc<Mutex<Vec<(Method, String)>>>;
 
@@ -71,34 +70,11 @@ fn methods(requests: &Requests) -> Vec<Method> {
 fn context(client: &Client, leader: Leader) -> Context {
     let writer = Writer::new("test", Duration::from_secs(1));
     let secrets = SecretReader::new(client.clone(), writer.clone());
-    let queues = Queues {
-        clusters: Queue::new(Duration::ZERO),
-        maintenances: Queue::new(Duration::ZERO),
-    };
-    let states = ClusterStates::default();
-    let installed = Installed {
-        machine_sets: false,
-        routes: false,
-        snapshots: false,
-        maintenance: true,
-        kubevirt: true,
-        migration_policies: true,
-        cdi: true,
-        service_ranges: true,
-    };
-    let stores = Watches::build(
-        client,
-        &queues,
-        &states,
-        &Analyzer::default(),
-        &CapiMachines::default(),
-        installed,
-    )
-    .stores;
+    let stores = Stores::default();
     Context {
         ledger: stores.ledger(),
         stores,
-        memories: states,
+        memories: ClusterStates::default(),
         settings: Settings::default(),
         status_writer: writer.clone(),
         guest_calls: writer.clone(),

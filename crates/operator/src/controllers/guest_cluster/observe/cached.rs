@@ -3,44 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use guestcluster_api::names;
 use guestcluster_api::{GuestCluster, labels};
-use guestcluster_foreign::core::{ClaimRef, LauncherPod, SlimVolume};
-use guestcluster_foreign::kubevirt::VirtualMachineInstance;
+use guestcluster_foreign::core::{ClaimRef, SlimVolume};
 use guestcluster_planner::desired::Settings;
-use guestcluster_planner::inventory;
 use guestcluster_planner::observed::{Disk, Meta, Observed, Volume};
 use guestcluster_planner::{Desired, render};
 use guestcluster_shell::NamespacedName;
-use kube::{Resource, ResourceExt};
+use kube::ResourceExt;
 
-use super::{convert, infra};
+use super::infra;
 use crate::cache::stores::{Stores, cluster_of, of_cluster, policies_of};
-use crate::cache::views::SlimSlice;
 use crate::cache::volume::node_affinity;
+use crate::cache::{convert, machines};
 use crate::controllers::guest_cluster::scope::Scope;
-use crate::controllers::guest_cluster::targets::etcd_endpoints;
 use crate::controllers::guest_cluster::volumes;
 use crate::controllers::guest_cluster::{autoscaler, gateway};
-
-/// Returns the running etcd members and their URLs, those of ready VMs first.
-pub(crate) fn etcd_urls(
-    stores: &Stores,
-    cluster: &GuestCluster,
-    desired: &Desired,
-) -> Vec<(String, String)> {
-    let key = &NamespacedName::of(cluster);
-    let scope = Scope {
-        key,
-        cluster,
-        desired,
-    };
-    let observed = from_stores(stores, &scope);
-    let members = etcd_endpoints(key, &observed).into_iter();
-    let mut urls: Vec<_> = members.map(|(name, m)| (name, m.door.url)).collect();
-    urls.sort_by_key(|(machine, _)| !observed.vms.get(machine).is_some_and(|vm| vm.ready));
-    urls
-}
 
 /// Adds the infrastructure to [`from_stores`].
 pub(crate) fn without_probes(
@@ -69,36 +46,18 @@ pub(crate) fn without_probes(
 
 pub(crate) fn from_stores(stores: &Stores, scope: &Scope<'_>) -> Observed {
     let (key, uid) = (scope.key, &*scope.desired.identity.uid);
-    let launchers = launchers(stores, key, uid);
-    let vmi = |vmi: &VirtualMachineInstance| {
-        let pods = launchers.get(&vmi.name_any());
-        let mut converted = convert::to_vmi(vmi, pods.and_then(|pods| launcher_of(vmi, pods)));
-        let target = pods.and_then(|pods| convert::target_address(vmi, pods));
-        converted.pod_addresses = convert::pod_addresses(vmi, pods.map_or(&[], Vec::as_slice));
-        // OVN-Kubernetes serves DHCP itself, so without a guest agent such a VMI reports no address.
-        let current = converted
-            .pod_addresses
-            .as_ref()
-            .and_then(|pods| pods.current.clone());
-        converted.address = target.or(current).or(converted.address);
-        converted
-    };
     let mut disks = convert::by_name(&of_cluster(&stores.disks, key, uid), convert::disk);
     for name in render::golden_names(scope.desired) {
         let image = golden_image(stores, &NamespacedName::new(&key.namespace, &name));
         disks.extend(image.map(|image| (name, image)));
     }
-    let mut observed = Observed {
-        secrets: convert::by_name(&of_cluster(&stores.secrets, key, uid), convert::secret),
-        services: convert::by_name(&of_cluster(&stores.services, key, uid), convert::service),
+    Observed {
         claims: convert::by_name(&of_cluster(&stores.claims, key, uid), convert::meta),
         retained: retained(stores, key),
         csi: volumes::observe::csi(stores, scope),
         autoscaler: autoscaler::observe(stores, scope),
         route: gateway::route(stores, scope),
         volumes: persistent_volumes(stores, scope, &disks),
-        vms: convert::by_name(&of_cluster(&stores.vms, key, uid), convert::vm),
-        instances: convert::by_name(&of_cluster(&stores.instances, key, uid), vmi),
         migrations: convert::by_name(
             &of_cluster(&stores.migrations, key, uid),
             convert::migration,
@@ -114,12 +73,8 @@ pub(crate) fn from_stores(stores: &Stores, scope: &Scope<'_>) -> Observed {
         image_shared: scope.desired.identity.deleting && image_shared(stores, scope),
         stale_images: stale_images(stores, scope),
         disks,
-        ..Observed::default()
-    };
-    for slice in of_cluster(&stores.slices, key, uid) {
-        add_slice(&mut observed, &key.name, &slice);
+        ..machines::of_guest(stores, key, uid)
     }
-    observed
 }
 
 /// CDI keeps the phase `Succeeded` until it has recreated a deleted PVC.
@@ -141,30 +96,6 @@ fn golden_image(stores: &Stores, key: &NamespacedName) -> Option<Disk> {
             .get_or_insert_with(|| "its PVC was deleted".to_owned());
     }
     Some(disk)
-}
-
-/// Kubernetes copies a Service's labels to the slices that it creates, and gives their names a suffix.
-fn add_slice(observed: &mut Observed, cluster: &str, slice: &SlimSlice) {
-    let name = slice.name_any();
-    match slice.labels().get(labels::MACHINE) {
-        Some(machine) if *machine == name => {
-            observed.slices.insert(name, convert::slice(slice));
-        }
-        Some(machine) => {
-            let service = observed.services.get_mut(machine);
-            if let Some(selected) = service.and_then(|service| service.selected.as_mut()) {
-                selected.extend(convert::ready_addresses(slice));
-            }
-        }
-        None if name
-            .rsplit_once('-')
-            .is_some_and(|(service, _)| service == names::endpoint_service(cluster)) =>
-        {
-            observed.serving.extend(convert::ready_addresses(slice));
-        }
-        // Mirrors and the Service of a restore have the guest's labels too.
-        None => {}
-    }
 }
 
 /// Returns the machines whose disks were retained from earlier clusters with this name.
@@ -221,33 +152,6 @@ fn persistent_volumes(
     })
 }
 
-fn launcher_of<'a>(
-    vmi: &VirtualMachineInstance,
-    pods: &'a [Arc<LauncherPod>],
-) -> Option<&'a LauncherPod> {
-    let status = vmi.status.as_ref();
-    let host = status.and_then(|status| status.node_name.as_deref());
-    let pods: Vec<_> = pods.iter().map(AsRef::as_ref).collect();
-    inventory::launcher(&pods, host)
-}
-
-/// Returns launcher Pods by machine, oldest first.
-pub(super) fn launchers(
-    stores: &Stores,
-    key: &NamespacedName,
-    uid: &str,
-) -> BTreeMap<String, Vec<Arc<LauncherPod>>> {
-    let mut launchers = of_cluster(&stores.launchers, key, uid);
-    launchers.sort_by_key(|pod| pod.meta().creation_timestamp.as_ref().map(|time| time.0));
-    let mut by_machine: BTreeMap<String, Vec<_>> = BTreeMap::new();
-    for pod in launchers {
-        if let Some(machine) = convert::meta(pod.as_ref()).machine {
-            by_machine.entry(machine).or_default().push(pod);
-        }
-    }
-    by_machine
-}
-
 /// Returns whether another live cluster in the namespace uses the same golden image.
 fn image_shared(stores: &Stores, scope: &Scope<'_>) -> bool {
     let golden = render::golden_names(scope.desired);
@@ -285,54 +189,4 @@ fn stale_images(stores: &Stores, scope: &Scope<'_>) -> BTreeMap<String, Meta> {
         }
     }
     stale
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn picks_active_launcher_during_migration() {
-        let pod = |name: &str, host: &str| -> Arc<LauncherPod> {
-            let pod = json!({ "metadata": { "name": name }, "spec": { "nodeName": host } });
-            Arc::new(serde_json::from_value(pod).unwrap())
-        };
-        let pods = [
-            pod("first", "host-1"),
-            pod("again", "host-1"),
-            pod("target", "host-2"),
-        ];
-        let chosen = |host: Option<&str>| {
-            let status = json!({ "nodeName": host });
-            let vmi = json!({ "metadata": {}, "spec": {}, "status": status });
-            let vmi = serde_json::from_value(vmi).unwrap();
-            launcher_of(&vmi, &pods).unwrap().name_any()
-        };
-        assert_eq!(chosen(Some("host-1")), "again");
-        assert_eq!(chosen(Some("host-2")), "target");
-        assert_eq!(
-            chosen(None),
-            "target",
-            "an unscheduled VMI uses the newest Pod"
-        );
-    }
-
-    #[test]
-    fn only_the_endpoint_has_api_servers() {
-        let mut observed = Observed::default();
-        for (name, ip) in [
-            ("prod-api-x7k2p", "10.0.0.1"),
-            ("prod-restore-1-snapshot-b4n8q", "10.0.0.2"),
-        ] {
-            let slice = serde_json::json!({ "metadata": { "name": name }, "endpoints": [{ "addresses": [ip] }] });
-            add_slice(
-                &mut observed,
-                "prod",
-                &serde_json::from_value(slice).unwrap(),
-            );
-        }
-        assert_eq!(Vec::from_iter(observed.serving), ["10.0.0.1"]);
-    }
 }

@@ -8,26 +8,17 @@ use guestcluster_bootstrap::console;
 use guestcluster_planner::machines::POST_COMMANDS_PERIOD;
 use guestcluster_planner::observed::Vmi;
 use guestcluster_planner::{Desired, Observed};
-use guestcluster_shell::apply::Writer;
 use guestcluster_shell::clock::{Instant, monotonic, now};
-use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
-use kube::api::LogParams;
-use kube::{Api, ResourceExt};
-use tracing::debug;
+use kube::ResourceExt;
 
-use super::cached::launchers;
+use crate::cache::machines::launchers;
 use crate::cache::stores::Stores;
 use crate::controllers::guest_cluster::scope::Scope;
 use crate::controllers::guest_cluster::state::{ClusterState, Console, ConsoleReads};
 use crate::infra_api::InfraApi;
+use crate::infra_api::console::read_console;
 
-/// Container of a launcher Pod that writes the serial console to its log.
-const CONTAINER: &str = "guest-console-log";
-/// cloud-init and systemd log dozens of lines after bootstrap ends.
-const TAIL_LINES: i64 = 500;
-/// The guest controls the length of its lines.
-const MAX_BYTES: i64 = 256 << 10;
 const MAX_READS_PER_RECONCILE: usize = 16;
 
 const INITIAL_DELAY: Duration = Duration::from_secs(15);
@@ -102,23 +93,6 @@ pub(super) async fn read_consoles(
     state.consoles.iter().map(lines).collect()
 }
 
-pub(crate) async fn read_console(api: Api<Pod>, calls: Writer, pod: String) -> Option<Vec<String>> {
-    let params = LogParams {
-        container: Some(CONTAINER.to_owned()),
-        tail_lines: Some(TAIL_LINES),
-        limit_bytes: Some(MAX_BYTES),
-        ..LogParams::default()
-    };
-    let call = format!("read the console of {pod}");
-    match calls.with_timeout(call, api.logs(&pod, &params)).await {
-        Ok(log) => Some(console::excerpt(&log)),
-        Err(error) => {
-            debug!(%error, "cannot read console");
-            None
-        }
-    }
-}
-
 /// Removes the reads that end by `deadline`, and returns the lines of the successful ones.
 async fn finished_reads(reads: &mut ConsoleReads, deadline: Instant) -> Vec<(String, Vec<String>)> {
     let mut finished = Vec::new();
@@ -171,6 +145,8 @@ fn is_booting(observed: &Observed, machine: &str, vmi: &Vmi) -> bool {
 mod tests {
     use guestcluster_planner::desired::Settings;
     use guestcluster_planner::observed::Secret;
+    use guestcluster_shell::apply::Writer;
+    use kube::Api;
     use serde_json::json;
 
     use super::*;
@@ -200,7 +176,7 @@ mod tests {
             Ok::<_, std::convert::Infallible>(http::Response::new(body))
         });
         let api = Api::namespaced(kube::Client::new(log, "n"), "n");
-        let calls = Writer::new("test", crate::controllers::leader::API_TIMEOUT);
+        let calls = Writer::new("test", crate::writes::leader::API_TIMEOUT);
         let read = tokio::spawn(read_console(api, calls, "pod".to_owned()));
         let mut reads = ConsoleReads::from([("vmi".to_owned(), read)]);
         assert_eq!(finished_reads(&mut reads, monotonic() + PATIENCE).await, []);

@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use kube::core::PartialObjectMeta;
 
-use super::convert::controller_uid;
+use crate::cache::convert::{self, controller_uid};
 use crate::cache::stores::{Stores, cluster_of};
 use crate::controllers::guest_cluster::scope::Scope;
 use crate::error::Error;
@@ -67,7 +67,7 @@ pub(super) fn predecessor(stores: &Stores, scope: &Scope<'_>) -> Option<Predeces
                     .secrets
                     .get(&NamespacedName::new(&identity.namespace, &name))?;
                 (holder.labels().get(labels::CLUSTER_UID) == Some(uid))
-                    .then(|| super::convert::secret(holder.as_ref()))
+                    .then(|| convert::secret(holder.as_ref()))
             });
         record::predecessor(uid, &holders.collect::<Vec<_>>())
     })

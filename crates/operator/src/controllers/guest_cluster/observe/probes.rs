@@ -13,9 +13,8 @@ use super::certificates::certificates;
 use crate::controllers::guest_cluster::guest_clients::GuestClients;
 use crate::controllers::guest_cluster::scope::Scope;
 use crate::controllers::guest_cluster::state::{ClusterState, Probes, TOLERATED_FAILURES};
-use crate::controllers::guest_cluster::targets::{
-    api_client_key, control_plane_addresses, etcd_endpoints, external_client_key, is_control_plane,
-};
+use crate::controllers::guest_cluster::targets::{api_client_key, external_client_key};
+use crate::guest::addresses::{control_plane_addresses, etcd_endpoints, is_control_plane};
 use crate::guest::api::{EVICTION_RETRY, NodeFilter};
 
 /// Probe interval while work is in progress.

@@ -21,16 +21,16 @@ use kube::core::PartialObjectMeta;
 use serde_json::{Value, json};
 
 use super::server::{server_address, server_name};
+use crate::backup_pods::adapt_pod;
 use crate::cache::stores::Stores;
-use crate::controllers::backup::pod::adapt_pod;
 use crate::controllers::guest_cluster::execute::credentials::Credentials;
 use crate::controllers::guest_cluster::execute::user_data::write_restart_user_data;
 use crate::controllers::guest_cluster::guest_clients::GuestClients;
 use crate::controllers::guest_cluster::state::ClusterState;
 use crate::controllers::guest_cluster::status::Reporter;
 use crate::controllers::guest_cluster::targets::required_api_key;
-use crate::controllers::guest_cluster::volumes::stored::claim_like;
 use crate::error::Error;
+use crate::infra_api::claims::claim_like;
 
 /// In seconds. A restore may wait for new hardware.
 const CERTIFICATE_LIFETIME: i64 = 30 * 24 * 3600;

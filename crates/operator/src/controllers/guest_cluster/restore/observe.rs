@@ -7,8 +7,8 @@ use guestcluster_planner::observed::{Observed, Probe};
 use guestcluster_planner::restore::server::SnapshotServer;
 use k8s_openapi::api::core::v1::Pod;
 
-use crate::controllers::backup::storage::check_storage;
-use crate::controllers::guest_cluster::observe::convert::controller_uid;
+use crate::backup_pods::storage::check_storage;
+use crate::cache::convert::controller_uid;
 use crate::controllers::guest_cluster::scope::Scope;
 use crate::error::Error;
 use crate::infra_api::InfraApi;

@@ -13,9 +13,9 @@ use kube::api::ListParams;
 use kube::{Resource, ResourceExt};
 use tracing::debug;
 
-use super::stored::{snapshots, volumes};
+use crate::cache::convert;
+use crate::cache::guest_volumes::{snapshots, volumes};
 use crate::cache::stores::Stores;
-use crate::controllers::guest_cluster::observe::convert;
 use crate::controllers::guest_cluster::scope::Scope;
 use crate::controllers::guest_cluster::state::Diagnostics;
 use crate::infra_api::InfraApi;

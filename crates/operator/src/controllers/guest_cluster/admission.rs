@@ -14,10 +14,10 @@ use guestcluster_shell::error::Error as CallError;
 use guestcluster_shell::queue::Requeue;
 use kube::api::PostParams;
 
+use super::events::publish_transitions;
+use super::state::{ClusterState, ClusterStates};
+use super::status::Reporter;
 use crate::cache::stores::{STALE_CACHE_RETRY, Stores, is_behind};
-use crate::controllers::guest_cluster::events::publish_transitions;
-use crate::controllers::guest_cluster::state::{ClusterState, ClusterStates};
-use crate::controllers::guest_cluster::status::Reporter;
 use crate::error::Error;
 
 /// How often a guest that was never accepted checks for free quota.
@@ -25,7 +25,7 @@ const REJECTED_RETRY: Duration = Duration::from_secs(10);
 const CACHE_POLL: Duration = Duration::from_millis(10);
 
 /// Admits specs before the GuestCluster controller plans them.
-pub(crate) struct Admission<'a> {
+pub(super) struct Admission<'a> {
     /// Makes dry runs.
     pub writer: &'a Writer,
     pub stores: &'a Stores,
@@ -35,7 +35,7 @@ pub(crate) struct Admission<'a> {
 
 impl Admission<'_> {
     /// Returns `None` if the reconcile may go on with the cached spec.
-    pub(crate) async fn admit(
+    pub(super) async fn admit(
         &self,
         key: &NamespacedName,
         cluster: &GuestCluster,
@@ -81,6 +81,7 @@ impl Admission<'_> {
         let status = guest_status(cluster, self.next_class(key, cluster, state).await, now());
         if !self
             .reporter
+            .status
             .apply(key, &self.reporter.clusters(key), cluster, &status)
             .await?
         {
@@ -92,7 +93,7 @@ impl Admission<'_> {
         state.drift.clear();
         state.status_written = None;
         publish_transitions(self.reporter.events, cluster, &status).await;
-        while is_behind(self.reporter.expectations, key) {
+        while is_behind(self.reporter.status.expectations, key) {
             tokio::time::sleep(CACHE_POLL).await;
         }
         Ok(true)
@@ -112,6 +113,7 @@ impl Admission<'_> {
             return Ok(false);
         };
         self.reporter
+            .status
             .apply(key, &self.reporter.clusters(key), cluster, &status)
             .await?;
         Ok(true)

@@ -23,11 +23,11 @@ use kube::{Resource, ResourceExt};
 
 pub(crate) use data_volume::disk;
 pub(crate) use meta::{controller_uid, meta, nic_record};
-pub(super) use migration::{migration, migration_policy, pod_addresses, target_address};
+pub(crate) use migration::{migration, migration_policy, pod_addresses, target_address};
 
 use crate::cache::views::SlimSlice;
 
-pub(super) fn secret<K: Resource>(object: &K) -> Secret {
+pub(crate) fn secret<K: Resource>(object: &K) -> Secret {
     let annotations = object.annotations();
     let restore = annotations
         .get(labels::RESTORE_STATUS)
@@ -67,7 +67,7 @@ pub(super) fn secret<K: Resource>(object: &K) -> Secret {
     }
 }
 
-pub(super) fn service(object: &SlimService) -> Service {
+pub(crate) fn service(object: &SlimService) -> Service {
     let ingress = object.status.load_balancer.ingress.iter();
     let node_port = object.spec.ports.first().and_then(|port| port.node_port);
     Service {
@@ -105,12 +105,12 @@ fn mirrored_ports(object: &SlimService) -> Option<Vec<(String, u16)>> {
 }
 
 /// Returns the ClusterIP, unless the Service is headless.
-pub(super) fn cluster_ip(object: &SlimService) -> Option<&str> {
+pub(crate) fn cluster_ip(object: &SlimService) -> Option<&str> {
     let address = object.spec.cluster_ip.as_deref()?;
     (!address.is_empty() && address != "None").then_some(address)
 }
 
-pub(super) fn slice(object: &SlimSlice) -> Slice {
+pub(crate) fn slice(object: &SlimSlice) -> Slice {
     let endpoints = object.endpoints.iter().flatten();
     let addresses = endpoints
         .flat_map(|endpoint| endpoint.addresses.iter().cloned())
@@ -227,7 +227,7 @@ fn launcher(pod: &LauncherPod) -> Launcher {
     }
 }
 
-pub(super) fn ready_addresses(object: &SlimSlice) -> impl Iterator<Item = String> + '_ {
+pub(crate) fn ready_addresses(object: &SlimSlice) -> impl Iterator<Item = String> + '_ {
     let endpoints = object.endpoints.iter().flatten();
     endpoints
         .filter(|endpoint| endpoint.conditions.ready != Some(false))
@@ -257,7 +257,7 @@ where
         .collect()
 }
 
-pub(super) fn network_policy<K: Resource>(object: &K) -> NetworkPolicy {
+pub(crate) fn network_policy<K: Resource>(object: &K) -> NetworkPolicy {
     NetworkPolicy {
         meta: meta(object),
         render: object.annotations().get(render::RENDER).cloned(),

@@ -30,7 +30,7 @@ pub(super) fn migratable(conditions: &[VmCondition]) -> Migratable {
 }
 
 /// Returns the IP of the Pod that a masqueraded VM has migrated into. The VMI reports it only seconds later.
-pub(in super::super) fn target_address(
+pub(crate) fn target_address(
     vmi: &VirtualMachineInstance,
     pods: &[Arc<LauncherPod>],
 ) -> Option<String> {
@@ -57,7 +57,7 @@ fn ipv4(pod: &LauncherPod) -> Option<String> {
 }
 
 /// Returns `None` unless the VMI relies on the network to keep its address.
-pub(in super::super) fn pod_addresses(
+pub(crate) fn pod_addresses(
     vmi: &VirtualMachineInstance,
     pods: &[Arc<LauncherPod>],
 ) -> Option<PodAddresses> {
@@ -97,7 +97,7 @@ pub(super) fn evicted_since(conditions: &[VmCondition]) -> Option<Timestamp> {
     condition.last_transition_time.as_ref().map(|time| time.0)
 }
 
-pub(in super::super) fn migration(object: &VirtualMachineInstanceMigration) -> Migration {
+pub(crate) fn migration(object: &VirtualMachineInstanceMigration) -> Migration {
     let phase = object.status.as_ref().and_then(|s| s.phase.as_deref());
     Migration {
         name: object.name_any(),
@@ -110,7 +110,7 @@ pub(in super::super) fn migration(object: &VirtualMachineInstanceMigration) -> M
     }
 }
 
-pub(in super::super) fn migration_policy(object: &kubevirt::MigrationPolicy) -> MigrationPolicy {
+pub(crate) fn migration_policy(object: &kubevirt::MigrationPolicy) -> MigrationPolicy {
     MigrationPolicy {
         meta: meta(object),
         render: object.annotations().get(render::RENDER).cloned(),

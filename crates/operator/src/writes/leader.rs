@@ -12,7 +12,7 @@ use crate::error::Error;
 /// Lease.
 pub(crate) const API_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout for all calls of one write to a guest.
-pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(8);
+pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_secs(8);
 /// Time for a request in flight to land before the Lease expires.
 const LEASE_MARGIN: Duration = Duration::from_secs(5);
 
@@ -35,13 +35,13 @@ impl Leader {
     }
 
     /// Fails unless the Lease outlasts a write that starts now.
-    pub(super) fn check(&self) -> Result<(), Error> {
+    pub(crate) fn check(&self) -> Result<(), Error> {
         let allowed = self.allows(monotonic(), API_TIMEOUT);
         allowed.then_some(()).ok_or(Error::NotLeading)
     }
 
     /// Runs an action of several requests, and cancels it if the Lease is about to expire.
-    pub(super) async fn guard<T>(
+    pub(crate) async fn guard<T>(
         &self,
         action: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {

@@ -1,4 +1,6 @@
-//! Adapts backup and restore Pods to the site.
+//! Prepares the Pods of backups and restores.
+
+pub(crate) mod storage;
 
 use guestcluster_planner::desired::Settings;
 use guestcluster_planner::pod_ids::PodIds;

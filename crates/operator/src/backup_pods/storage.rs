@@ -21,7 +21,7 @@ pub(crate) async fn check_storage(
     Ok(storage.error.map_or(Ok(()), Err))
 }
 
-pub(super) async fn read_storage(
+pub(crate) async fn read_storage(
     infra: InfraApi<'_>,
     namespace: &str,
     location: &BackupLocation,

@@ -7,14 +7,10 @@ use guestcluster_foreign::snapshot::VolumeSnapshot;
 use guestcluster_planner::volumes::snapshots::Snapshot;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::store::Store;
-use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::{Resource, ResourceExt};
-use serde_json::{Value, json};
 
+use crate::cache::convert;
 use crate::cache::stores::{Stores, cluster_of};
-use crate::controllers::guest_cluster::observe::convert;
-use crate::error::Error;
-use crate::infra_api::InfraApi;
 
 /// Returns the guest's objects whose label [`labels::DISK`] is `purpose`.
 pub(crate) fn volumes<K: Resource, T>(
@@ -61,22 +57,4 @@ fn snapshot(object: &VolumeSnapshot) -> Snapshot {
         .unwrap_or_default();
     snapshot.claim = serde_json::from_str(annotation(labels::CLAIM)).unwrap_or_default();
     snapshot
-}
-
-/// Returns the spec of a PVC that can hold the data of the PVC `name`.
-pub(crate) async fn claim_like(
-    infra: InfraApi<'_>,
-    namespace: &str,
-    name: &str,
-) -> Result<Value, Error> {
-    let pvc: Option<PersistentVolumeClaim> = infra.read(namespace, name).await?;
-    let pvc = json!(pvc.ok_or_else(|| Error::Gone(format!("PVC {name} no longer exists")))?);
-    let spec = &pvc["spec"];
-    // A provisioner may round the size up, and a snapshot needs all of it.
-    let size = pvc.pointer("/status/capacity/storage");
-    let size = size.unwrap_or(&spec["resources"]["requests"]["storage"]);
-    Ok(json!({
-        "storageClassName": spec["storageClassName"], "volumeMode": spec["volumeMode"],
-        "accessModes": spec["accessModes"], "resources": { "requests": { "storage": size } },
-    }))
 }

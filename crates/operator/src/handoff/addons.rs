@@ -13,29 +13,29 @@ use crate::guest::client_cache::ClientKey;
 use crate::mutex::lock;
 
 /// A brief API outage leaves the status alone.
-pub(super) const ERRORS_UNTIL_REPORTED: u32 = 5;
+pub(crate) const ERRORS_UNTIL_REPORTED: u32 = 5;
 
 /// Passes requests from the GuestCluster controller, and reports back to it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AddonSyncs {
     guests: Arc<Mutex<BTreeMap<NamespacedName, Guest>>>,
-    pub(super) queue: Queue<NamespacedName>,
+    pub(crate) queue: Queue<NamespacedName>,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Guest {
-    pub(super) request: Arc<Request>,
-    pub(super) target: ClientKey,
+pub(crate) struct Guest {
+    pub(crate) request: Arc<Request>,
+    pub(crate) target: ClientKey,
     report: Option<Vec<AddonStatus>>,
     /// Consecutive syncs that left an add-on unready.
-    pub(super) retries: u32,
+    pub(crate) retries: u32,
     /// Consecutive syncs that could not start.
     errors: u32,
 }
 
 impl Guest {
     /// Returns whether the report has changed.
-    pub(super) fn record(&mut self, result: &Result<Vec<AddonStatus>, Error>) -> bool {
+    pub(crate) fn record(&mut self, result: &Result<Vec<AddonStatus>, Error>) -> bool {
         self.errors = if result.is_ok() {
             0
         } else {
@@ -97,12 +97,12 @@ impl AddonSyncs {
         lock(&self.guests).get(key)?.report.clone()
     }
 
-    pub(super) fn get(&self, key: &NamespacedName) -> Option<Guest> {
+    pub(crate) fn get(&self, key: &NamespacedName) -> Option<Guest> {
         lock(&self.guests).get(key).cloned()
     }
 
     /// Calls `update`, unless the request was replaced or withdrawn.
-    pub(super) fn if_current<T>(
+    pub(crate) fn if_current<T>(
         &self,
         key: &NamespacedName,
         request: &Arc<Request>,

@@ -1,0 +1,4 @@
+//! Requests and results that controllers pass to each other in memory.
+
+pub(crate) mod addons;
+pub(crate) mod bakes;

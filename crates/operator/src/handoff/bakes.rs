@@ -1,0 +1,44 @@
+//! Wakes the baking controller, and passes the progress of its bakes to guests.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use guestcluster_api::GuestCluster;
+use guestcluster_planner::Blocker;
+use guestcluster_planner::baking::{BakeKey, baked_specs};
+use guestcluster_shell::NamespacedName;
+use guestcluster_shell::queue::Queue;
+
+/// Every status write of a guest enqueues the controller.
+const DEBOUNCE: Duration = Duration::from_millis(300);
+
+/// The baking controller's queue, and what it reports to guests.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Bakes {
+    pub queue: Queue<NamespacedName>,
+    pub progress: Arc<Mutex<BTreeMap<BakeKey, Blocker>>>,
+}
+
+impl Bakes {
+    pub(crate) fn enqueue(&self) {
+        self.queue.add_after(key(), DEBOUNCE);
+    }
+}
+
+/// Returns the queue's only key.
+pub(crate) fn key() -> NamespacedName {
+    NamespacedName::new("", "node-images")
+}
+
+/// Returns whether the guest, or its restore, needs or keeps a baked image of this version.
+pub(crate) fn needs(cluster: &GuestCluster, version: &str) -> bool {
+    let mut listed = cluster.status.iter().flat_map(|status| &status.node_images);
+    baked_specs(cluster).any(|spec| spec.version == version)
+        || listed.any(|image| image.version == version)
+}
+
+/// Returns whether the guest needs any baked image.
+pub(crate) fn concerns(cluster: &GuestCluster) -> bool {
+    baked_specs(cluster).next().is_some()
+}

@@ -1,0 +1,89 @@
+//! Gives each controller its share of the clients and caches. None gets a watch or a connection here.
+
+use guestcluster_api::labels::managers;
+use guestcluster_shell::apply::Writer;
+use guestcluster_shell::events::Events;
+
+use super::NAME;
+use crate::cache::capi_machines::CapiMachines;
+use crate::controllers::guest_cluster::Context;
+use crate::controllers::{addons, backup, baking, capi, class, host_maintenance};
+use crate::writes::leader::API_TIMEOUT;
+
+pub(super) fn addons(context: &Context) -> addons::Context<'_> {
+    addons::Context {
+        infra: context.infra(),
+        clients: &context.doors,
+        leader: &context.leader,
+        syncs: &context.memories.addons,
+    }
+}
+
+pub(super) fn backup(context: &Context) -> backup::Context<'_> {
+    backup::Context {
+        infra: context.infra(),
+        stores: &context.stores,
+        settings: &context.settings,
+        secrets: &context.secrets,
+        leader: &context.leader,
+        status_writer: &context.status_writer,
+        events: &context.events,
+    }
+}
+
+pub(super) fn baking(context: &Context) -> baking::Context<'_> {
+    baking::Context {
+        infra: context.infra(),
+        stores: &context.stores,
+        settings: &context.settings,
+        leader: &context.leader,
+        bakes: &context.memories.bakes,
+    }
+}
+
+pub(super) fn class(context: &Context) -> class::Context<'_> {
+    class::Context {
+        infra: context.infra(),
+        stores: &context.stores,
+        leader: &context.leader,
+        status_writer: &context.status_writer,
+        events: &context.events,
+    }
+}
+
+pub(super) fn maintenance(
+    context: &Context,
+    capi: CapiMachines,
+    identity: &str,
+) -> host_maintenance::Context {
+    host_maintenance::Context {
+        client: context.client.clone(),
+        ledger: context.stores.maintenance_ledger(),
+        stores: context.stores.clone(),
+        writer: Writer::new(managers::OPERATOR, API_TIMEOUT),
+        status_writer: Writer::new(managers::STATUS, API_TIMEOUT),
+        forecast: context.forecast.clone(),
+        bridged: capi,
+        asked: host_maintenance::FirstSeen::default(),
+        leader: context.leader.clone(),
+        events: Events::new(context.client.clone(), NAME, identity),
+    }
+}
+
+pub(super) fn provider(context: &Context, capi: &CapiMachines) -> capi::ProviderConfig {
+    capi::ProviderConfig {
+        client: context.client.clone(),
+        hosts: context.stores.hosts.clone(),
+        maintenances: context.stores.maintenances.clone(),
+        priority_classes: context.stores.priority_classes.clone(),
+        bridged: capi.clone(),
+        forecast: context.forecast.clone(),
+        secrets: context.secrets.clone(),
+        writers: [
+            Writer::new(managers::PROVIDER, API_TIMEOUT),
+            Writer::new(managers::PROVIDER_STATUS, API_TIMEOUT),
+            context.guest_calls.clone(),
+        ],
+        leader: context.leader.clone(),
+    }
+}
