@@ -62,6 +62,29 @@ fn the_specs_parse_whole_and_render_the_same_objects() {
     }
 }
 
+/// Applies the only migration: each machine's Secret records that its kubelet asks for certificates.
+fn migrate_kubelets(guest: &mut StoredGuest, settings: &Settings) {
+    let desired = Desired::parse(&guest.cluster, settings).unwrap();
+    let previous = guest.cluster.status.as_ref().unwrap();
+    let actions = plan(&desired, &guest.observed, previous, guest.now).actions;
+    assert_eq!(actions.len(), guest.observed.vms.len(), "{actions:?}");
+    for action in actions {
+        let Action::Annotate {
+            object,
+            annotations,
+        } = action
+        else {
+            panic!("{action:?}");
+        };
+        assert_eq!(
+            json!(annotations),
+            json!({"guestcluster.dev/signed-kubelet": "true"})
+        );
+        let secret = guest.observed.secrets.get_mut(&object.name).unwrap();
+        secret.signed_kubelet = true;
+    }
+}
+
 #[rstest]
 fn an_upgrade_leaves_the_guest_its_record_and_its_images_alone(
     #[values("upgraded", "shared-image")] name: &str,
@@ -72,6 +95,7 @@ fn an_upgrade_leaves_the_guest_its_record_and_its_images_alone(
     let images: Vec<_> = images
         .map(|image| (image, Some(Builder::default())))
         .collect();
+    migrate_kubelets(&mut guest, &settings);
     // The second reconcile starts from the status that the first one wrote.
     for _ in 0..2 {
         let (cluster, observed) = (&guest.cluster, &guest.observed);
