@@ -361,3 +361,30 @@ fn scale_down_keeps_init_machine() {
     settle(&mut world);
     assert_eq!(world.running(), ["prod-cp-1"]);
 }
+
+#[test]
+fn reverted_edit_boots_no_machine_from_its_disk() {
+    let mut world = settled(prod().control_plane(1));
+    world.step(Step::BreakBootstrap(true));
+    run_until(&mut world, |world| world.log().contains("prod-cp-2-root"));
+    world.step(Step::BreakBootstrap(false));
+    settle(&mut world);
+    let log = world.log();
+    assert!(!log.contains("prod-cp-2 powers on"), "{log}");
+}
+
+#[test]
+fn name_of_an_outdated_disk_is_not_reused_after_a_take_back() {
+    let mut world = settled(prod());
+    world.step(Step::AddWorker);
+    run_until(&mut world, |world| world.log().contains("general-2-root"));
+    world.step(Step::Upgrade(4));
+    run_until(&mut world, |world| {
+        world
+            .log()
+            .contains("Delete DataVolume prod-general-2-root")
+    });
+    world.step(Step::LoseStatus);
+    world.advance(30);
+    settle(&mut world);
+}

@@ -235,7 +235,7 @@ pub(crate) fn create_machine(
         create_address_service(desired, plan, pool, name);
     }
     storage::create_disks(context, plan, pool, name);
-    if machine.is_some_and(|machine| storage::delete_outdated_disks(context, plan, pool, machine)) {
+    if machine.is_some_and(|machine| storage::delete_outdated_disks(context, plan, machine)) {
         return;
     }
     if !has_user_data && scale::waits_for_shutdown(context, plan, pool) {

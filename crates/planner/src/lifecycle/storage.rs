@@ -171,35 +171,41 @@ fn create(context: &Context<'_>, plan: &mut PlanBuilder, mut disk: Object) {
     )));
 }
 
-/// Deletes the disks of a machine that has not booted yet, if they are from an earlier spec.
-/// Returns whether there are any.
+/// Returns the disks of a machine that has not booted yet, if they are from an earlier spec.
+pub(super) fn outdated_disks<'m>(
+    context: &Context<'_>,
+    machine: &'m MachineView<'_>,
+) -> Vec<(&'m str, &'m Disk)> {
+    let is_new = machine.user_data.is_none() && !machine.joined_before();
+    let Some(pool) = context.desired.pool(&machine.pool).filter(|_| is_new) else {
+        return Vec::new();
+    };
+    let current = manifests::template_hashes(context.desired, pool);
+    let disks = machine.disks.iter().filter(|(_, disk)| {
+        matches!(&disk.template_hash, Some(hash) if !current.contains(hash))
+            || baking::has_lost_source(context.desired, context.observed, disk)
+    });
+    disks.copied().collect()
+}
+
+/// Deletes a machine's [`outdated_disks`]. Returns whether there are any.
 pub(super) fn delete_outdated_disks(
     context: &Context<'_>,
     plan: &mut PlanBuilder,
-    pool: &Pool,
     machine: &MachineView<'_>,
 ) -> bool {
     // A name that status still lists as reserved would be reused.
     let is_recorded = machine
         .previous
         .is_some_and(|p| p.phase != Phase::Wanted.as_str());
-    if machine.user_data.is_some() || machine.joined_before() || !is_recorded {
-        return false;
-    }
-    let current = manifests::template_hashes(context.desired, pool);
-    let mut found = false;
-    for (name, disk) in &machine.disks {
-        if matches!(&disk.template_hash, Some(hash) if !current.contains(hash))
-            || baking::has_lost_source(context.desired, context.observed, disk)
-        {
-            plan.destroy(
-                context,
-                Grounds::Unused,
-                (Kind::DataVolume, name, &disk.meta),
-                "spec changed",
-            );
-            found = true;
+    let disks = outdated_disks(context, machine);
+    for &(name, disk) in &disks {
+        if is_recorded {
+            let object = (Kind::DataVolume, name, &disk.meta);
+            plan.destroy(context, Grounds::Unused, object, "spec changed");
+        } else {
+            plan.requeue_at(context.in_seconds(1), "outdated disks");
         }
     }
-    found
+    !disks.is_empty()
 }

@@ -11,8 +11,9 @@ use guestcluster_api::{GuestClusterStatus, names};
 use serde::{Deserialize, Serialize};
 
 use crate::facts::Context;
-use crate::facts::machines::{MachineView, Phase};
+use crate::facts::machines::Phase;
 use crate::facts::newer_settings;
+use crate::lifecycle::storage::outdated_disks;
 use crate::manifests;
 
 /// The value of the `guestcluster.dev/record` annotation.
@@ -184,7 +185,7 @@ fn retired_ordinals(
                     || context
                         .machines
                         .get(name)
-                        .is_none_or(MachineView::is_leaving)
+                        .is_none_or(|m| m.is_leaving() || !outdated_disks(context, m).is_empty())
             });
             let ordinal = gone
                 .map(|(ordinal, _)| ordinal)
