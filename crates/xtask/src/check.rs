@@ -8,7 +8,7 @@ mod features;
 mod layers;
 mod length;
 mod licences;
-mod planner_layers;
+mod module_layers;
 mod scripts;
 
 use std::process::ExitCode;
@@ -31,7 +31,7 @@ pub struct Options {
 enum Check {
     /// Sources are formatted with rustfmt.
     Fmt,
-    /// Crate dependencies and the planner's imports follow the layering rules.
+    /// Crate dependencies and the imports of the planner and the operator follow the layering rules.
     Layers,
     /// Source files are within the line limit.
     Length,

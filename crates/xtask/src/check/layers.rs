@@ -131,7 +131,7 @@ const FORBIDDEN_IN_PURE: &[&str] = &[
 const PREFIX: &str = "guestcluster-";
 
 /// Fails if a dependency is not in [`LAYERS`], a pure crate depends on a runtime, or an import in
-/// the planner does not point down.
+/// the planner or the operator does not point down.
 pub fn check(project: &Project) -> Result<()> {
     let metadata = process::output(project.cargo().args([
         "metadata",
@@ -152,7 +152,7 @@ pub fn check(project: &Project) -> Result<()> {
         }
     }
     problems.extend(super::features::differences(project)?);
-    problems.extend(super::planner_layers::violations(project)?);
+    problems.extend(super::module_layers::violations(project)?);
     if !problems.is_empty() {
         bail!("{}", problems.join("\n  "));
     }
