@@ -12,7 +12,7 @@ use kube::{Resource, ResourceExt};
 
 use super::convert;
 use super::stores::{Stores, of_cluster};
-use super::views::SlimSlice;
+use super::views::{SERVICE_NAME, SlimSlice};
 
 /// Returns only the VMs, VMIs, Services, EndpointSlices and Secrets.
 pub(crate) fn of_guest(stores: &Stores, key: &NamespacedName, uid: &str) -> Observed {
@@ -56,10 +56,7 @@ fn add_slice(observed: &mut Observed, cluster: &str, slice: &SlimSlice) {
                 selected.extend(convert::ready_addresses(slice));
             }
         }
-        None if name
-            .rsplit_once('-')
-            .is_some_and(|(service, _)| service == names::endpoint_service(cluster)) =>
-        {
+        None if slice.labels().get(SERVICE_NAME) == Some(&names::endpoint_service(cluster)) => {
             observed.serving.extend(convert::ready_addresses(slice));
         }
         // Mirrors and the Service of a restore have the guest's labels too.
@@ -129,16 +126,20 @@ mod tests {
     #[test]
     fn only_the_endpoint_has_api_servers() {
         let mut observed = Observed::default();
-        for (name, ip) in [
-            ("prod-api-x7k2p", "10.0.0.1"),
-            ("prod-restore-1-snapshot-b4n8q", "10.0.0.2"),
+        for (name, service, ip) in [
+            ("any-name", "prod-api", "10.0.0.1"),
+            (
+                "prod-restore-1-snapshot-b4n8q",
+                "prod-restore-1-snapshot",
+                "10.0.0.2",
+            ),
+            ("prod-api-x7k2p", "other", "10.0.0.3"),
         ] {
-            let slice = serde_json::json!({ "metadata": { "name": name }, "endpoints": [{ "addresses": [ip] }] });
-            add_slice(
-                &mut observed,
-                "prod",
-                &serde_json::from_value(slice).unwrap(),
-            );
+            let metadata = json!({ "name": name, "labels": { SERVICE_NAME: service } });
+            let slice = json!({ "metadata": metadata, "endpoints": [{ "addresses": [ip] }] });
+            let mut slice: SlimSlice = serde_json::from_value(slice).unwrap();
+            crate::cache::views::slim(&mut slice);
+            add_slice(&mut observed, "prod", &slice);
         }
         assert_eq!(Vec::from_iter(observed.serving), ["10.0.0.1"]);
     }

@@ -8,6 +8,9 @@ use kube::Resource;
 use kube::api::ObjectMeta;
 use serde::{Deserialize, Serialize};
 
+/// The label that ties an EndpointSlice to its Service.
+pub(crate) const SERVICE_NAME: &str = "kubernetes.io/service-name";
+
 /// An EndpointSlice: its addresses.
 #[derive(Resource, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[resource(inherit = EndpointSlice)]
@@ -57,10 +60,12 @@ pub struct SlimServiceCidrSpec {
     pub cidrs: Vec<String>,
 }
 
-/// Strips metadata to our own keys, the controller and the delete preconditions, to save memory.
+/// Strips metadata to the keys that we read, the controller and the delete preconditions.
 pub fn slim<K: Resource>(object: &mut K) {
     let ours = |key: &String, _: &mut String| {
-        key.split('/').next() == Some(labels::GROUP) || key == labels::DELETE_MACHINE
+        key.split('/').next() == Some(labels::GROUP)
+            || key == labels::DELETE_MACHINE
+            || key == SERVICE_NAME
     };
     let meta = object.meta_mut();
     let is_managed = meta

@@ -22,6 +22,7 @@ use kube::core::PartialObjectMeta;
 use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
 
+use crate::cache::views::SERVICE_NAME;
 use crate::error::Error;
 use crate::guest::api::GuestApi;
 use crate::guest::api::list::{Lister, with_probe_timeout};
@@ -31,7 +32,6 @@ pub(crate) const WATCH_TIMEOUT: Duration = Duration::from_secs(300);
 const EVENT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Supported since Kubernetes 1.31.
 const LOAD_BALANCERS: &str = "spec.type=LoadBalancer";
-const SERVICE_NAME: &str = "kubernetes.io/service-name";
 const PAGE_SIZE: u32 = 50;
 
 /// Where watches continue after a list.
