@@ -9,7 +9,7 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::{Args, Subcommand};
 use guestcluster_api::backup::{BackupPhase, GuestClusterBackupSpec};
 use guestcluster_api::{GuestCluster, GuestClusterBackup};
-use guestcluster_planner::desired::put_in_force;
+use guestcluster_planner::desired::InForce;
 use guestcluster_shell::error::is_absent;
 use kube::api::PostParams;
 use kube::{Api, ResourceExt};
@@ -84,9 +84,8 @@ pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<(
             let guest = Api::<GuestCluster>::namespaced(client, namespace)
                 .get_opt(&request.cluster)
                 .await?;
-            let mut guest = guest.with_context(|| missing("GuestCluster", &request.cluster))?;
-            put_in_force(&mut guest);
-            create(&backups, &guest, request).await?;
+            let guest = guest.with_context(|| missing("GuestCluster", &request.cluster))?;
+            create(&backups, &InForce::new(guest), request).await?;
         }
         Command::List { cluster, output } => {
             let mut all = list(backups, None).await.map_err(explain_list)?;

@@ -6,11 +6,10 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use guestcluster_api::GuestCluster;
 use guestcluster_operator::snapshot::Snapshot;
 use guestcluster_planner::Desired;
+use guestcluster_planner::desired::InForce;
 use guestcluster_planner::desired::Settings;
-use guestcluster_planner::desired::put_in_force;
 use guestcluster_shell::NamespacedName;
 use kube::{Api, Client};
 
@@ -61,7 +60,7 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
     for cluster in &clusters {
         let desired = Desired::parse(cluster, &Settings::default());
         match desired
-            .with_context(|| format!("GuestCluster {} is invalid", NamespacedName::of(cluster)))
+            .with_context(|| format!("GuestCluster {} is invalid", NamespacedName::of(&**cluster)))
         {
             Ok(mut desired) => {
                 let snapshot = snapshot.as_ref().filter(|_| is_named);
@@ -82,7 +81,7 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
     options.output.print(&report, Report::text)
 }
 
-async fn select(client: &Client, namespace: &str, options: &Options) -> Result<Vec<GuestCluster>> {
+async fn select(client: &Client, namespace: &str, options: &Options) -> Result<Vec<InForce>> {
     if let Some(name) = &options.name {
         return Ok(vec![guests::get(client, namespace, name).await?]);
     }
@@ -92,9 +91,8 @@ async fn select(client: &Client, namespace: &str, options: &Options) -> Result<V
         } else {
             Api::namespaced(client.clone(), namespace)
         };
-        let mut clusters = list(api, None).await.map_err(server_error)?;
-        clusters.iter_mut().for_each(put_in_force);
-        return Ok(clusters);
+        let clusters = list(api, None).await.map_err(server_error)?;
+        return Ok(clusters.into_iter().map(InForce::new).collect());
     }
     let mut clusters = Vec::new();
     for (key, manifest) in

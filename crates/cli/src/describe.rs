@@ -57,7 +57,7 @@ pub async fn read(client: &kube::Client, namespace: &str, name: &str) -> Result<
         "the state of hosts is unknown",
         &mut notes,
     )?;
-    let status = cluster.status.unwrap_or_default();
+    let status = cluster.status.clone().unwrap_or_default();
     let views = machines(&desired, &observed, &status, now());
     Ok(Report::new(
         &desired,

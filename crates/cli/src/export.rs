@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum};
 use guestcluster_api::spec::EndpointType;
 use guestcluster_api::{GuestCluster, names};
 use guestcluster_bridge::export::{self, ApiVersion, Export, Handling};
-use guestcluster_planner::desired::put_in_force;
+use guestcluster_planner::desired::InForce;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::error::is_absent;
 use k8s_openapi::api::core::v1::{Secret, Service};
@@ -130,11 +130,11 @@ async fn from_cluster(
         );
     };
     let clusters: Api<GuestCluster> = Api::namespaced(client.clone(), namespace);
-    let mut cluster = clusters
+    let cluster = clusters
         .get(name)
         .await
         .map_err(|error| explain(error, &format!("GuestCluster {name}"), namespace))?;
-    put_in_force(&mut cluster);
+    let mut cluster = InForce::new(cluster).into_template();
     release_adopted_endpoint(&Api::namespaced(client.clone(), namespace), &mut cluster).await;
     let cas = if options.with_pki {
         Some(ca_secrets(client, namespace, name).await?)

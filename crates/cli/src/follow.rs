@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use guestcluster_api::operations::Activity;
 use guestcluster_api::{ConditionType, GuestCluster};
+use guestcluster_planner::desired::InForce;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt};
@@ -33,8 +34,7 @@ pub struct Target {
 /// A guest on which an edit would take effect.
 pub struct Guest {
     api: Api<GuestCluster>,
-    /// With its class applied.
-    pub cluster: GuestCluster,
+    pub cluster: InForce,
     no_wait: bool,
 }
 

@@ -6,7 +6,7 @@ use guestcluster_api::operations::{Activity, Mode, Signals};
 use guestcluster_api::{GuestCluster, GuestClusterClass};
 use guestcluster_operator::snapshot::ListError;
 use guestcluster_planner::class;
-use guestcluster_planner::desired::put_in_force;
+use guestcluster_planner::desired::InForce;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::{Api, Client, ResourceExt};
 use serde_json::json;
@@ -15,13 +15,12 @@ use crate::connection::{is_forbidden, server_error};
 use crate::manifests;
 
 /// Returns a GuestCluster with its spec in force.
-pub async fn get(client: &Client, namespace: &str, name: &str) -> Result<GuestCluster> {
+pub async fn get(client: &Client, namespace: &str, name: &str) -> Result<InForce> {
     let api = Api::<GuestCluster>::namespaced(client.clone(), namespace);
     let found = api.get_opt(name).await.map_err(server_error)?;
-    let mut cluster = found
+    let cluster = found
         .ok_or_else(|| anyhow!("GuestCluster {name} does not exist in namespace {namespace}"))?;
-    put_in_force(&mut cluster);
-    Ok(cluster)
+    Ok(InForce::new(cluster))
 }
 
 /// Fails if an activity would wait for more than the operator's own progress.
@@ -45,7 +44,7 @@ pub fn ensure_runs(cluster: &GuestCluster, activity: Activity) -> Result<()> {
 pub async fn with_class(
     client: &Client,
     cluster: &GuestCluster,
-) -> Result<Result<GuestCluster, String>> {
+) -> Result<Result<InForce, String>> {
     let namespaces = Api::<Namespace>::all(client.clone());
     let namespace = readable(
         namespaces
@@ -74,7 +73,7 @@ pub async fn with_class(
 }
 
 /// The API server has validated only the tenant's part of the spec.
-fn validate_merged(cluster: GuestCluster) -> Result<GuestCluster, String> {
+fn validate_merged(cluster: GuestCluster) -> Result<InForce, String> {
     if let Some(spec) = cluster
         .class()
         .filter(|class| class.name.is_some())
@@ -83,7 +82,7 @@ fn validate_merged(cluster: GuestCluster) -> Result<GuestCluster, String> {
         manifests::admit(json!(GuestCluster::new(&cluster.name_any(), spec)))
             .map_err(|error| format!("Merged with its class, {error:#}"))?;
     }
-    Ok(cluster)
+    Ok(InForce::assume(cluster))
 }
 
 fn readable<K>(result: kube::Result<Option<K>>) -> Result<Option<K>> {

@@ -79,7 +79,7 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
         return deliver(
             connection,
             options,
-            &oidc::access(cluster, &options.oidc_scope)?,
+            &oidc::access(&cluster, &options.oidc_scope)?,
         );
     }
     let text = credentials(&Api::namespaced(client, namespace), &cluster, options.ttl).await?;

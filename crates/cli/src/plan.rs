@@ -12,8 +12,8 @@ use clap::Args;
 use guestcluster_api::{GuestCluster, GuestClusterStatus};
 use guestcluster_capacity::{Allocation, Usage};
 use guestcluster_operator::snapshot::Snapshot;
+use guestcluster_planner::desired::InForce;
 use guestcluster_planner::desired::Settings;
-use guestcluster_planner::desired::put_in_force;
 use guestcluster_planner::n_plus_one::Fleet;
 use guestcluster_planner::preview::{Change, preview};
 use guestcluster_planner::{Desired, Observed};
@@ -139,15 +139,15 @@ struct Planned {
 impl Session {
     async fn plan(
         &mut self,
-        mut live: Option<GuestCluster>,
+        live: Option<GuestCluster>,
         proposed: &GuestCluster,
     ) -> Result<Report> {
         let (key, settings) = (NamespacedName::of(proposed), Settings::default());
         let mut report = Report::new(&key, live.is_some());
-        if let Some(live) = &mut live {
+        if let Some(live) = &live {
             report.changes = diff::changes(&live.spec, &proposed.spec);
-            put_in_force(live);
         }
+        let live = live.map(InForce::new);
         let parsed = guests::with_class(&self.client, proposed)
             .await?
             .and_then(|cluster| {
@@ -182,7 +182,7 @@ impl Session {
         let change = Change {
             current: current.as_ref(),
             desired: &desired,
-            status: &cluster.status.unwrap_or_default(),
+            status: &cluster.status.clone().unwrap_or_default(),
             observed: observed.as_ref(),
         };
         let preview = preview(&change, now());

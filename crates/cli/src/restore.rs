@@ -14,7 +14,7 @@ use clap::Args;
 use guestcluster_api::operations::Activity;
 use guestcluster_api::restore::{RestorePhase, RestoreRequest, RestoreStatus};
 use guestcluster_api::{ConditionType, GuestCluster, Reason};
-use guestcluster_planner::desired::put_in_force;
+use guestcluster_planner::desired::InForce;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
@@ -121,8 +121,8 @@ impl Command<'_> {
                 approved = revert::stored(&cluster);
                 self.cancel(&cluster).await?
             }
-            Some(mut cluster) => {
-                put_in_force(&mut cluster);
+            Some(cluster) => {
+                let cluster = InForce::new(cluster);
                 approved = revert::patch(&cluster, options.patch.as_ref());
                 self.request(&cluster).await?
             }
@@ -142,7 +142,7 @@ impl Command<'_> {
         }
     }
 
-    async fn request(&self, cluster: &GuestCluster) -> anyhow::Result<u32> {
+    async fn request(&self, cluster: &InForce) -> anyhow::Result<u32> {
         crate::guests::ensure_runs(cluster, Activity::Restore)?;
         let last = status(cluster);
         if let Some(last) = last.filter(|last| !last.phase.is_finished()) {

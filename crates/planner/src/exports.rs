@@ -158,8 +158,8 @@ pub mod decide {
 pub mod desired {
     pub use crate::model::default_images::DefaultImages;
     pub use crate::model::desired::{
-        Desired, Identity, NodeSettings, Pool, Settings, SpecErrors, placement_requirements,
-        put_in_force,
+        Desired, Identity, InForce, NodeSettings, Pool, Settings, SpecErrors,
+        placement_requirements, put_in_force,
     };
 }
 

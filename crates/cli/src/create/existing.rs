@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use guestcluster_api::GuestCluster;
-use guestcluster_planner::desired::put_in_force;
+use guestcluster_planner::desired::InForce;
 use kube::config::ExecInteractiveMode;
 use kube::{Api, Config};
 
@@ -17,7 +17,7 @@ pub(super) async fn read(
     connection: &Connection,
     namespace: Option<&str>,
     name: &str,
-) -> Option<GuestCluster> {
+) -> Option<InForce> {
     let mut config = connection.config().await.ok()?;
     if let Some(namespace) = namespace {
         namespace.clone_into(&mut config.default_namespace);
@@ -31,11 +31,11 @@ pub(super) async fn read(
     let answer = receiver
         .recv_timeout(LOOKUP_TIMEOUT)
         .context("the cluster does not answer");
-    let mut guest = answer.flatten().unwrap_or_else(|error| {
+    let guest = answer.flatten().unwrap_or_else(|error| {
         eprintln!("note: cannot tell whether {name} exists ({error}). If it does and is not hardened, add --no-hardening");
         None
     })?;
-    put_in_force(&mut guest);
+    let guest = InForce::new(guest);
     guest.metadata.deletion_timestamp.is_none().then_some(guest)
 }
 

@@ -1,8 +1,7 @@
 //! A kubeconfig without secrets, which signs its user in with kubelogin.
 
 use anyhow::{Context as _, Result};
-use guestcluster_api::GuestCluster;
-use guestcluster_planner::desired::{Identity, put_in_force};
+use guestcluster_planner::desired::{Identity, InForce};
 use k8s_openapi::ByteString;
 use serde_json::json;
 
@@ -15,19 +14,18 @@ const SCOPES: [(&str, &str); 3] = [
     ("preferred_username", "profile"),
 ];
 
-pub(super) fn access(mut cluster: GuestCluster, scopes: &[String]) -> Result<Access> {
-    put_in_force(&mut cluster);
+pub(super) fn access(cluster: &InForce, scopes: &[String]) -> Result<Access> {
     let Identity {
         name,
         namespace,
         uid,
         ..
-    } = Identity::of(&cluster);
-    let oidc = cluster.spec.control_plane.oidc;
+    } = Identity::of(cluster);
+    let oidc = cluster.spec.control_plane.oidc.clone();
     let oidc = oidc.with_context(|| {
         format!("GuestCluster {name} has no OIDC provider: set spec.controlPlane.oidc")
     })?;
-    let server = cluster.status.and_then(|status| {
+    let server = cluster.status.clone().and_then(|status| {
         status
             .endpoint
             .zip(status.credentials?.certificate_authority)
@@ -73,6 +71,8 @@ pub(super) fn access(mut cluster: GuestCluster, scopes: &[String]) -> Result<Acc
 
 #[cfg(test)]
 mod tests {
+    use guestcluster_api::GuestCluster;
+
     use super::*;
     use crate::kubeconfig::text::Text;
 
@@ -83,14 +83,17 @@ mod tests {
         for ca in ["old", "new"] {
             let spec = serde_json::from_value(json!({ "controlPlane": { "oidc": oidc } })).unwrap();
             let mut cluster = GuestCluster::new("prod", spec);
-            assert!(access(cluster.clone(), &[]).is_err());
+            assert!(access(&InForce::new(cluster.clone()), &[]).is_err());
             let status = cluster.status.get_or_insert_default();
             status.endpoint = Some("192.0.2.1:6443".to_owned());
             status
                 .credentials
                 .get_or_insert_default()
                 .certificate_authority = Some(ca.to_owned());
-            access(cluster, &[]).unwrap().merge(&mut text, &[]).unwrap();
+            access(&InForce::new(cluster), &[])
+                .unwrap()
+                .merge(&mut text, &[])
+                .unwrap();
         }
         let (users, clusters) = (&text.value["users"], &text.value["clusters"]);
         assert!(users[1].is_null() && clusters[1].is_null());

@@ -13,7 +13,7 @@ use guestcluster_backup::archive::{Header, read_header};
 use guestcluster_backup::restore::{last_ordinals, saved_cluster};
 use guestcluster_planner::credentials::group_bindings;
 use guestcluster_planner::decide::minor_release;
-use guestcluster_planner::desired::put_in_force;
+use guestcluster_planner::desired::InForce;
 use guestcluster_planner::record;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams, PostParams};
@@ -149,8 +149,7 @@ pub(super) fn manifest(
     request: RestoreRequest,
     patch: Option<&Value>,
 ) -> anyhow::Result<Value> {
-    let mut cluster = saved_cluster(header)?;
-    put_in_force(&mut cluster);
+    let mut cluster = InForce::new(saved_cluster(header)?).into_template();
     let last_ordinal = last_ordinals(&cluster)
         .into_values()
         .max()

@@ -16,6 +16,7 @@ use guestcluster_foreign::kubevirt::{
     VirtualMachineInstanceMigration,
 };
 use guestcluster_foreign::snapshot::VolumeSnapshot;
+use guestcluster_planner::desired::InForce;
 use guestcluster_planner::volumes::missing_gates;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::monotonic;
@@ -110,6 +111,11 @@ pub struct Stores {
 }
 
 impl Stores {
+    /// Returns a guest in a form that cannot be written back.
+    pub(crate) fn guest(&self, key: &NamespacedName) -> Option<InForce> {
+        self.clusters.get(key).map(InForce::assume)
+    }
+
     /// Returns KubeVirt's storage feature gates that are known to be off.
     pub(crate) fn missing_gates(&self) -> Vec<&'static str> {
         let gates = self.kubevirts.all().iter().find_map(|kubevirt| {

@@ -101,10 +101,7 @@ impl Reconcile<'_> {
         }
         // Read first: a store that becomes ready later may have been empty here.
         let is_listed = stores.backups.is_ready() && stores.backup_pods.is_ready();
-        let (cluster, backups) = (
-            stores.clusters.get(&self.guest),
-            stores.backups_of(&self.guest),
-        );
+        let (cluster, backups) = (stores.guest(&self.guest), stores.backups_of(&self.guest));
         let mut pods = stores.backup_pods.labelled(&self.guest.name);
         pods.retain(|pod| guest_of_pod(pod).as_ref() == Some(&self.guest));
         let has_policy = cluster

@@ -33,8 +33,8 @@ mod volumes;
 
 use std::time::Duration;
 
-use guestcluster_api::{GuestCluster, GuestClusterStatus};
-use guestcluster_planner::desired::{Identity, SpecErrors};
+use guestcluster_api::GuestClusterStatus;
+use guestcluster_planner::desired::{Identity, InForce, SpecErrors};
 use guestcluster_planner::{Desired, Observed, Plan, plan, plan_for_invalid_spec, report};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::{monotonic, now};
@@ -60,7 +60,7 @@ impl Context {
     /// Reconciles a GuestCluster.
     pub async fn reconcile(&self, key: &NamespacedName) -> Result<Requeue, Error> {
         let (infra, leader) = (self.infra(), &self.leader);
-        let Some(cluster) = self.stores.clusters.get(key) else {
+        let Some(cluster) = self.stores.guest(key) else {
             self.forget(key);
             orphans::delete(infra, leader, &self.stores, key, None).await?;
             return Ok(Requeue::Gone);
@@ -98,7 +98,7 @@ impl Context {
         outcome
     }
 
-    fn desired(&self, cluster: &GuestCluster) -> (Desired, Option<SpecErrors>) {
+    fn desired(&self, cluster: &InForce) -> (Desired, Option<SpecErrors>) {
         let (mut desired, errors) = Desired::parse_partial(cluster, &self.settings);
         architecture::select_for_guest(&self.stores, &mut desired);
         (desired, errors)
@@ -107,7 +107,7 @@ impl Context {
     async fn plan_and_execute(
         &self,
         key: &NamespacedName,
-        cluster: &GuestCluster,
+        cluster: &InForce,
         state: &mut ClusterState,
     ) -> Result<Requeue, Error> {
         let (desired, errors) = self.desired(cluster);

@@ -2,6 +2,7 @@
 
 mod in_force;
 mod pool;
+mod read_only;
 mod requests;
 mod reservations;
 mod validation;
@@ -30,6 +31,7 @@ use super::volumes::CsiSettings;
 pub(crate) use in_force::was_in_force;
 pub use in_force::{Source, put_in_force};
 pub use pool::{NodeSettings, Pool, placement_requirements};
+pub use read_only::InForce;
 
 /// Settings of the operator that a plan depends on.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -6,13 +6,14 @@ use std::io::Read as _;
 use flate2::Compression;
 use flate2::read::GzEncoder;
 use guestcluster_api::backup::GuestClusterBackupStatus;
-use guestcluster_api::{GuestCluster, GuestClusterSpec, labels, names};
+use guestcluster_api::{GuestClusterSpec, labels, names};
 use guestcluster_backup::archive::{Manifest, RESOURCES};
 use guestcluster_pki::{CertificateAuthority, ClientProfile, Validity};
 use guestcluster_planner::Desired;
 use guestcluster_planner::action::CaKind;
 use guestcluster_planner::backup::TIMEOUT;
 use guestcluster_planner::backup::pod::Pods;
+use guestcluster_planner::desired::InForce;
 use guestcluster_shell::clock::now;
 use guestcluster_shell::events::{EventRecord, Severity};
 use k8s_openapi::ByteString;
@@ -36,7 +37,7 @@ impl Reconcile<'_> {
         pods: Pods<'_>,
         status: &GuestClusterBackupStatus,
     ) -> Result<Value, Error> {
-        let cluster = self.context.stores.clusters.get(&self.guest);
+        let cluster = self.context.stores.guest(&self.guest);
         let cluster = cluster.ok_or_else(|| Error::Gone("the guest was deleted".to_owned()))?;
         let (desired, _) = Desired::parse_partial(&cluster, self.context.settings);
         let manifest = Manifest {
@@ -66,7 +67,7 @@ impl Reconcile<'_> {
                 ),
                 about: None,
             };
-            self.context.events.publish(cluster.as_ref(), event).await;
+            self.context.events.publish(&*cluster, event).await;
         }
         let secret = json!({
             "apiVersion": "v1", "kind": "Secret", "metadata": pod["metadata"],
@@ -106,13 +107,8 @@ impl Reconcile<'_> {
         }))
     }
 
-    async fn resources(
-        &self,
-        cluster: &GuestCluster,
-        desired: &Desired,
-    ) -> Result<Vec<Value>, Error> {
-        let mut objects = vec![json!(cluster)];
-        objects[0]["spec"] = json!(cluster.requested_spec());
+    async fn resources(&self, cluster: &InForce, desired: &Desired) -> Result<Vec<Value>, Error> {
+        let mut objects = vec![json!(cluster.to_stored())];
         for name in CaKind::required(desired).map(|kind| kind.secret(&self.guest.name)) {
             let secret: Option<Secret> = self.read(&name).await?;
             objects.push(json!(secret.ok_or(Error::NoSecret(name))?));

@@ -7,6 +7,7 @@ use guestcluster_api::{GuestCluster, Reason};
 use guestcluster_planner::class::rollout::{releases, with_refresh};
 use guestcluster_planner::class::{frozen, guest_status, needs_admission, refuse_restore, reject};
 use guestcluster_planner::credentials::only_revokes;
+use guestcluster_planner::desired::InForce;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::clock::now;
@@ -38,7 +39,7 @@ impl Admission<'_> {
     pub(super) async fn admit(
         &self,
         key: &NamespacedName,
-        cluster: &GuestCluster,
+        cluster: &InForce,
     ) -> Result<Option<Requeue>, Error> {
         if cluster.metadata.deletion_timestamp.is_some() && !cluster.spec.deletion.protected {
             return Ok(None);
@@ -69,7 +70,7 @@ impl Admission<'_> {
     async fn update_class(
         &self,
         key: &NamespacedName,
-        cluster: &GuestCluster,
+        cluster: &InForce,
         state: &mut ClusterState,
     ) -> Result<bool, Error> {
         if self.next_class(key, cluster, state).await.as_ref() == cluster.class() {
@@ -100,11 +101,7 @@ impl Admission<'_> {
     }
 
     /// Returns whether a new restore was refused. It must not reach the planner in that case.
-    async fn check_restore(
-        &self,
-        key: &NamespacedName,
-        cluster: &GuestCluster,
-    ) -> Result<bool, Error> {
+    async fn check_restore(&self, key: &NamespacedName, cluster: &InForce) -> Result<bool, Error> {
         let backups = || {
             let is_listed = self.stores.backups.is_ready();
             is_listed.then(|| self.stores.backups_of(key))
@@ -122,7 +119,7 @@ impl Admission<'_> {
     async fn next_class(
         &self,
         key: &NamespacedName,
-        cluster: &GuestCluster,
+        cluster: &InForce,
         state: &mut ClusterState,
     ) -> Option<AppliedClass> {
         let previous = cluster.class();

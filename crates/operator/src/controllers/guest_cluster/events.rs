@@ -18,7 +18,7 @@ pub(super) async fn publish_actions(
     run: &Reconcile<'_>,
     execution: &Execution<'_>,
 ) {
-    let (cluster, namespace) = (run.scope.cluster, &run.scope.key.namespace);
+    let (cluster, namespace) = (&**run.scope.cluster, &run.scope.key.namespace);
     let events = execution
         .actions
         .iter()

@@ -129,7 +129,7 @@ fn may_claim(stores: &Stores, cluster: &NamespacedName) -> bool {
         .namespaces
         .get(&NamespacedName::new("", &cluster.namespace));
     namespace.is_some_and(|namespace| namespace.labels().contains_key(labels::GUESTS_NAMESPACE))
-        || stores.clusters.get(cluster).is_some_and(|guest| {
+        || stores.guest(cluster).is_some_and(|guest| {
             guest
                 .status
                 .as_ref()

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use guestcluster_api::{GuestCluster, GuestClusterStatus};
+use guestcluster_api::GuestClusterStatus;
+use guestcluster_planner::desired::InForce;
 use guestcluster_planner::{Action, Desired, Observed, Plan};
 use guestcluster_shell::NamespacedName;
 use k8s_openapi::jiff::Timestamp;
@@ -12,7 +13,7 @@ use crate::error::Error;
 /// The cluster being reconciled.
 pub(crate) struct Scope<'a> {
     pub(super) key: &'a NamespacedName,
-    pub(super) cluster: &'a GuestCluster,
+    pub(super) cluster: &'a InForce,
     pub(super) desired: &'a Desired,
 }
 

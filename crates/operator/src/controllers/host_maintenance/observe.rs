@@ -107,7 +107,7 @@ fn guest_cluster_machine(stores: &Stores, guest: &NamespacedName, name: &str) ->
     let key = NamespacedName::new(&guest.namespace, name);
     let vm = stores.vms.get(&key);
     let role = vm.as_ref().and_then(|vm| vm.labels().get(labels::ROLE));
-    let cluster = stores.clusters.get(guest);
+    let cluster = stores.guest(guest);
     let reported = cluster.as_ref().and_then(|cluster| cluster.status.as_ref());
     // The guest's status lacks this if its plan ends early, as during a pause.
     let unmanaged = vm

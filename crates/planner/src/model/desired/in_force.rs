@@ -17,7 +17,7 @@ use crate::model::newer_settings::Usage;
 use crate::model::{access, baking, digest};
 
 /// Replaces `spec` with the one that its class has accepted, and without an edit that waits for a
-/// restore. Never write the result back.
+/// restore. Outside a cache, use [`InForce`](super::InForce), which cannot be written back.
 pub fn put_in_force(cluster: &mut GuestCluster) {
     cluster.apply_class();
     if cluster.restore_edit() == Edit::Held

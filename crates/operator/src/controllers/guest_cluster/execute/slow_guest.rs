@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use guestcluster_api::GuestCluster;
 use guestcluster_planner::action::{Action, Kind};
+use guestcluster_planner::desired::InForce;
 use guestcluster_planner::{Desired, Observed, plan_for_invalid_spec};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::now;
@@ -21,7 +21,7 @@ impl Context {
     pub(in crate::controllers::guest_cluster) async fn update_addresses_early(
         &self,
         key: &NamespacedName,
-        cluster: &GuestCluster,
+        cluster: &InForce,
         state: &ClusterState,
     ) -> bool {
         if state.probes.duration < SLOW_PROBE || cluster.metadata.deletion_timestamp.is_some() {

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use guestcluster_api::GuestCluster;
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_planner::action::{Kind, Object, VersionedRef};
-use guestcluster_planner::desired::Settings;
+use guestcluster_planner::desired::{InForce, Settings};
 use guestcluster_planner::volumes::attachments::Mismatch;
 use guestcluster_planner::{Desired, Observed, Plan};
 use guestcluster_shell::NamespacedName;
@@ -149,7 +149,7 @@ async fn execute(
     context: &Context,
     actions: Vec<Action>,
 ) -> (Vec<&'static str>, ClusterState, Result<bool, Error>) {
-    let (cluster, key) = (cluster(), NamespacedName::new("n", "a"));
+    let (cluster, key) = (InForce::new(cluster()), NamespacedName::new("n", "a"));
     let desired = Desired::parse(&cluster, &Settings::default()).unwrap();
     let scope = Scope {
         key: &key,
@@ -398,6 +398,7 @@ async fn running_guest_with_invalid_spec_is_requeued() {
         NamespacedName::new("n", "a"),
     );
     let mut state = ClusterState::default();
-    let requeue = Box::pin(context.plan_and_execute(&key, &cluster, &mut state)).await;
+    let requeue =
+        Box::pin(context.plan_and_execute(&key, &InForce::new(cluster), &mut state)).await;
     assert!(matches!(requeue, Ok(Requeue::After(_))), "{requeue:?}");
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use guestcluster_api::{GuestCluster, labels};
 use guestcluster_foreign::core::{ClaimRef, SlimVolume};
-use guestcluster_planner::desired::Settings;
+use guestcluster_planner::desired::{InForce, Settings};
 use guestcluster_planner::observed::{Disk, Meta, Observed, Volume};
 use guestcluster_planner::{Desired, render};
 use guestcluster_shell::NamespacedName;
@@ -28,7 +28,7 @@ pub(crate) fn without_probes(
     let key = &NamespacedName::of(cluster);
     let scope = Scope {
         key,
-        cluster,
+        cluster: &InForce::assume(cluster.clone()),
         desired,
     };
     let mut infra = infra::without_hosts(stores, &desired.settings, &scope);

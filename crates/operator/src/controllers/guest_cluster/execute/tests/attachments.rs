@@ -25,7 +25,7 @@ async fn keeps_attachment_if_the_live_vmi_has_the_volume() {
         .instances
         .entry(attachment.node.clone())
         .or_default();
-    let (cluster, key) = (&cluster(), &NamespacedName::new("n", "a"));
+    let (cluster, key) = (&InForce::new(cluster()), &NamespacedName::new("n", "a"));
     let desired = &Desired::parse(cluster, &Settings::default()).unwrap();
     let run = Reconcile {
         scope: &Scope {

@@ -2,7 +2,7 @@ use std::cell::RefCell;
 
 use guestcluster_api::restore::{RestorePhase, RestoreStatus};
 use guestcluster_api::{GuestCluster, GuestClusterStatus};
-use guestcluster_planner::desired::{Desired, Settings};
+use guestcluster_planner::desired::{Desired, InForce, Settings};
 use guestcluster_planner::observed::EtcdMember;
 use guestcluster_shell::NamespacedName;
 use rstest::rstest;
@@ -107,7 +107,7 @@ fn skips_a_control_plane_that_a_restore_stops(#[case] phase: RestorePhase, #[cas
     };
     let scope = Scope {
         key: &NamespacedName::new("n", "a"),
-        cluster,
+        cluster: &InForce::new(cluster.clone()),
         desired: &Desired::parse(cluster, &Settings::default()).unwrap(),
     };
     assert_eq!(should_probe(&scope, &Observed::default()), expected);
