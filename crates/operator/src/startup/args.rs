@@ -147,7 +147,7 @@ pub struct Args {
 
     /// Run one task instead of the controllers.
     #[command(subcommand)]
-    pub command: Option<crate::subcommands::Command>,
+    pub command: Option<crate::controllers::backup::subcommands::Command>,
 }
 
 fn annotation_pattern(text: &str) -> Result<String, &'static str> {

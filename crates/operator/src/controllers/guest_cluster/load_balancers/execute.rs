@@ -9,6 +9,7 @@ use guestcluster_planner::observed::Launcher;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
+use super::guest_api;
 use crate::controllers::guest_cluster::execute::objects::Objects;
 use crate::controllers::guest_cluster::guest_clients::GuestWriter;
 use crate::controllers::guest_cluster::state::ClusterState;
@@ -33,7 +34,7 @@ pub(crate) async fn execute(
             let now = guest.run.now;
             guest
                 .write(state, async |api| {
-                    api.set_service_status(service, status.as_ref(), now).await
+                    guest_api::set_service_status(api, service, status.as_ref(), now).await
                 })
                 .await?;
             state.load_balancers.record_status(service, status.as_ref());

@@ -75,65 +75,63 @@ async fn first_event<K: Object>(client: Client, params: WatchParams, version: St
     !matches!(event, None | Some(Err(_) | Ok(WatchEvent::Error(_))))
 }
 
-impl GuestApi<'_> {
-    /// Lists the LoadBalancer Services, oldest first.
-    pub(crate) async fn load_balancers(
-        &self,
-        limits: &Limits,
-        machines: usize,
-    ) -> Result<(Vec<GuestService>, Position), Error> {
-        with_probe_timeout(Box::pin(async {
-            let (client, mut lister) = (self.client().await?, Lister::new(self.calls, machines));
-            let params = ListParams::default().fields(LOAD_BALANCERS);
-            let convert = |service| GuestService::new(service, limits);
-            let (mut services, version) = list(&client, &mut lister, params, convert).await?;
-            services.sort_by_key(|service| service.created);
-            let slices = add_local_nodes(&client, &mut lister, &mut services).await?;
-            Ok((
-                services,
-                Position {
-                    services: version,
-                    slices,
-                },
-            ))
-        }))
-        .await
-    }
+/// Lists the LoadBalancer Services, oldest first.
+pub(super) async fn load_balancers(
+    guest: &GuestApi<'_>,
+    limits: &Limits,
+    machines: usize,
+) -> Result<(Vec<GuestService>, Position), Error> {
+    with_probe_timeout(Box::pin(async {
+        let (client, mut lister) = (guest.client().await?, Lister::new(guest.calls, machines));
+        let params = ListParams::default().fields(LOAD_BALANCERS);
+        let convert = |service| GuestService::new(service, limits);
+        let (mut services, version) = list(&client, &mut lister, params, convert).await?;
+        services.sort_by_key(|service| service.created);
+        let slices = add_local_nodes(&client, &mut lister, &mut services).await?;
+        Ok((
+            services,
+            Position {
+                services: version,
+                slices,
+            },
+        ))
+    }))
+    .await
+}
 
-    /// Writes or clears the addresses and the condition of a Service.
-    pub(crate) async fn set_service_status(
-        &self,
-        id: &ServiceRef,
-        status: Option<&ServiceStatus>,
-        now: Timestamp,
-    ) -> Result<(), Error> {
-        let client = self.client().await?;
-        let api = Api::<Service>::namespaced(client.clone(), &id.namespace);
-        let params = PatchParams {
-            field_manager: Some(labels::managers::GUEST.to_owned()),
-            ..PatchParams::default()
-        };
-        let patch = Patch::Strategic(status_patch(id, status, now));
-        let call = format!("patch the status of Service {id}");
-        let written = match self
-            .calls
-            .with_timeout(call, api.patch_status(&id.name, &params, &patch))
-            .await
-        {
-            Err(error) if error.is_not_found() => return Ok(()),
-            result => result.map_err(Error::Guest)?,
-        };
-        // `kubectl describe service` shows events, but no conditions.
-        if let Some(status) = status {
-            let events = Events::new(client, labels::OPERATOR, labels::OPERATOR);
-            let _ = tokio::time::timeout(
-                EVENT_TIMEOUT,
-                Box::pin(events.publish(&written, event(status))),
-            )
-            .await;
-        }
-        Ok(())
+/// Writes or clears the addresses and the condition of a Service.
+pub(super) async fn set_service_status(
+    guest: &GuestApi<'_>,
+    id: &ServiceRef,
+    status: Option<&ServiceStatus>,
+    now: Timestamp,
+) -> Result<(), Error> {
+    let client = guest.client().await?;
+    let api = Api::<Service>::namespaced(client.clone(), &id.namespace);
+    let params = PatchParams {
+        field_manager: Some(labels::managers::GUEST.to_owned()),
+        ..PatchParams::default()
+    };
+    let patch = Patch::Strategic(status_patch(id, status, now));
+    let call = format!("patch the status of Service {id}");
+    let written = match guest
+        .calls
+        .with_timeout(call, api.patch_status(&id.name, &params, &patch))
+        .await
+    {
+        Err(error) if error.is_not_found() => return Ok(()),
+        result => result.map_err(Error::Guest)?,
+    };
+    // `kubectl describe service` shows events, but no conditions.
+    if let Some(status) = status {
+        let events = Events::new(client, labels::OPERATOR, labels::OPERATOR);
+        let _ = tokio::time::timeout(
+            EVENT_TIMEOUT,
+            Box::pin(events.publish(&written, event(status))),
+        )
+        .await;
     }
+    Ok(())
 }
 
 /// Lists and converts objects of all namespaces. Also returns the list's resource version.

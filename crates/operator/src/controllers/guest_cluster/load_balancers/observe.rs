@@ -15,7 +15,7 @@ use guestcluster_shell::clock::monotonic;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::guest_api::WATCH_TIMEOUT;
+use super::guest_api::{self, WATCH_TIMEOUT};
 use super::state::{State, Watch};
 use crate::controllers::guest_cluster::guest_clients::GuestClients;
 use crate::controllers::guest_cluster::scope::Scope;
@@ -86,7 +86,7 @@ async fn list_and_watch(
         (watch.pause + PAUSE_STEP).min(MAX_PAUSE)
     });
     let guest = guests.api(target);
-    let listed = guest.load_balancers(limits, observed.vms.len()).await;
+    let listed = guest_api::load_balancers(&guest, limits, observed.vms.len()).await;
     let (services, position) = match listed {
         Ok((services, position)) => (Probe::Known(services), Some(position)),
         Err(error) => (Probe::Unreachable(error.explain()), None),

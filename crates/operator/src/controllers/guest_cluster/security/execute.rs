@@ -3,6 +3,7 @@
 use guestcluster_planner::security::SecurityAction;
 use k8s_openapi::api::core::v1::ConfigMap;
 
+use super::guest_api;
 use crate::controllers::guest_cluster::execute::objects::Objects;
 use crate::controllers::guest_cluster::guest_clients::GuestWriter;
 use crate::controllers::guest_cluster::state::ClusterState;
@@ -35,7 +36,7 @@ pub(crate) async fn execute(
     (state.security.guest_read, state.security.found.requests) = (None, None);
     guest
         .write(state, async |api| {
-            api.answer_request(request, type_, message).await
+            guest_api::answer_request(api, request, type_, message).await
         })
         .await
 }

@@ -17,74 +17,73 @@ use crate::guest::api::GuestApi;
 use crate::guest::api::list::{Lister, with_probe_timeout};
 use crate::mutex::lock;
 
-impl GuestApi<'_> {
-    pub(super) async fn has_network_policies(&self) -> Result<bool, Error> {
-        let (api, params) = (
-            Api::<NetworkPolicy>::all(self.client().await?),
-            ListParams::default().limit(1),
-        );
-        let page = self.calls.with_timeout(
-            "list NetworkPolicies".to_owned(),
-            api.list_metadata(&params),
-        );
-        Ok(!page.await.map_err(Error::Guest)?.items.is_empty())
-    }
+pub(super) async fn has_network_policies(guest: &GuestApi<'_>) -> Result<bool, Error> {
+    let (api, params) = (
+        Api::<NetworkPolicy>::all(guest.client().await?),
+        ListParams::default().limit(1),
+    );
+    let page = guest.calls.with_timeout(
+        "list NetworkPolicies".to_owned(),
+        api.list_metadata(&params),
+    );
+    Ok(!page.await.map_err(Error::Guest)?.items.is_empty())
+}
 
-    pub(super) async fn serving_requests(
-        &self,
-        machines: &BTreeMap<String, Vm>,
-    ) -> Result<Vec<CertificateRequest>, Error> {
-        let api = &Api::<CertificateSigningRequest>::all(self.client().await?);
-        let params = ListParams::default()
-            .fields("spec.signerName=kubernetes.io/kubelet-serving")
-            .limit(200);
-        // A denied kubelet leaves a hundred requests an hour, which must not fill the list's limit.
-        let denied = &Mutex::new(BTreeMap::<String, CertificateRequest>::new());
-        let fetch = |params| async move {
-            let page = api.list(&params).await?;
-            let mut requests: Vec<_> = page.items.into_iter().filter_map(convert).collect();
-            let mut latest = lock(denied);
-            for request in requests.extract_if(.., |request| request.denial.is_some()) {
-                if let Some(node) = request
-                    .node
-                    .clone()
-                    .filter(|node| machines.contains_key(node))
-                    && latest
-                        .get(&node)
-                        .is_none_or(|other| other.created < request.created)
-                {
-                    latest.insert(node, request);
-                }
+pub(super) async fn serving_requests(
+    guest: &GuestApi<'_>,
+    machines: &BTreeMap<String, Vm>,
+) -> Result<Vec<CertificateRequest>, Error> {
+    let api = &Api::<CertificateSigningRequest>::all(guest.client().await?);
+    let params = ListParams::default()
+        .fields("spec.signerName=kubernetes.io/kubelet-serving")
+        .limit(200);
+    // A denied kubelet leaves a hundred requests an hour, which must not fill the list's limit.
+    let denied = &Mutex::new(BTreeMap::<String, CertificateRequest>::new());
+    let fetch = |params| async move {
+        let page = api.list(&params).await?;
+        let mut requests: Vec<_> = page.items.into_iter().filter_map(convert).collect();
+        let mut latest = lock(denied);
+        for request in requests.extract_if(.., |request| request.denial.is_some()) {
+            if let Some(node) = request
+                .node
+                .clone()
+                .filter(|node| machines.contains_key(node))
+                && latest
+                    .get(&node)
+                    .is_none_or(|other| other.created < request.created)
+            {
+                latest.insert(node, request);
             }
-            Ok((requests, page.metadata))
-        };
-        let mut lister = Lister::new(self.calls, machines.len());
-        let mut requests = with_probe_timeout(lister.list_all("list CSRs", params, fetch)).await?;
-        requests.extend(lock(denied).values().cloned());
-        Ok(requests)
-    }
+        }
+        Ok((requests, page.metadata))
+    };
+    let mut lister = Lister::new(guest.calls, machines.len());
+    let mut requests = with_probe_timeout(lister.list_all("list CSRs", params, fetch)).await?;
+    requests.extend(lock(denied).values().cloned());
+    Ok(requests)
+}
 
-    /// Adds the condition `Approved` or `Denied`, unless the request has changed since it was judged.
-    pub(super) async fn answer_request(
-        &self,
-        request: &CertificateRequest,
-        type_: &str,
-        message: &str,
-    ) -> Result<(), Error> {
-        let api = Api::<CertificateSigningRequest>::all(self.client().await?);
-        let condition = json!({ "type": type_, "status": "True", "reason": "GuestClusterOperator", "message": message });
-        let patch = Patch::Merge(json!({
-            "metadata": { "resourceVersion": request.resource_version },
-            "status": { "conditions": [condition] },
-        }));
-        let params = PatchParams::default();
-        let patched = api.patch_approval(&request.name, &params, &patch);
-        self.calls
-            .with_timeout("answer a CSR".to_owned(), patched)
-            .await
-            .map_err(Error::Guest)
-            .map(drop)
-    }
+/// Adds the condition `Approved` or `Denied`, unless the request has changed since it was judged.
+pub(super) async fn answer_request(
+    guest: &GuestApi<'_>,
+    request: &CertificateRequest,
+    type_: &str,
+    message: &str,
+) -> Result<(), Error> {
+    let api = Api::<CertificateSigningRequest>::all(guest.client().await?);
+    let condition = json!({ "type": type_, "status": "True", "reason": "GuestClusterOperator", "message": message });
+    let patch = Patch::Merge(json!({
+        "metadata": { "resourceVersion": request.resource_version },
+        "status": { "conditions": [condition] },
+    }));
+    let params = PatchParams::default();
+    let patched = api.patch_approval(&request.name, &params, &patch);
+    guest
+        .calls
+        .with_timeout("answer a CSR".to_owned(), patched)
+        .await
+        .map_err(Error::Guest)
+        .map(drop)
 }
 
 fn convert(object: CertificateSigningRequest) -> Option<CertificateRequest> {

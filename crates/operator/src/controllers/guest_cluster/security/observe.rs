@@ -14,6 +14,7 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Api;
 use tracing::debug;
 
+use super::guest_api;
 use super::state::State;
 use crate::controllers::guest_cluster::drift::Reader;
 use crate::controllers::guest_cluster::state::ClusterState;
@@ -78,7 +79,7 @@ async fn read_guest(reader: Reader<'_>, observed: &Observed, state: &mut State) 
     };
     let guest = reader.guests.api(&target);
     if approves {
-        let listed = guest.serving_requests(&observed.vms).await;
+        let listed = guest_api::serving_requests(&guest, &observed.vms).await;
         // The first error stands, because each change is a status write.
         let first = found.requests_error.take();
         found.requests_error = listed
@@ -88,8 +89,7 @@ async fn read_guest(reader: Reader<'_>, observed: &Observed, state: &mut State) 
         found.requests = listed.ok();
     }
     found.has_policies = if desired.cni == Cni::Flannel && !desired.security.network_policies {
-        guest
-            .has_network_policies()
+        guest_api::has_network_policies(&guest)
             .await
             .ok()
             .or(found.has_policies)

@@ -9,6 +9,7 @@ use guestcluster_planner::volumes::attachments::{Mismatch, mismatches};
 use guestcluster_shell::clock::{Instant, monotonic};
 use tracing::debug;
 
+use super::guest_api;
 use crate::controllers::guest_cluster::guest_clients::GuestClients;
 use crate::controllers::guest_cluster::scope::Scope;
 use crate::controllers::guest_cluster::state::AttachmentCheck;
@@ -75,12 +76,14 @@ async fn read(
     /// Limits the reads of Nodes. The rest follows once these are repaired.
     const MAX_MISMATCHES: usize = 32;
     let is_volume = |name: &str| observed.csi.data_volumes.contains_key(name);
-    let attachments = guest.attachments(observed.vms.len(), is_volume).await?;
+    let attachments = guest_api::attachments(guest, observed.vms.len(), is_volume).await?;
     let all = mismatches(observed, status, &attachments).into_iter();
     let checks = all.take(MAX_MISMATCHES).map(|mismatch| async {
         // After a restore, a Pod that the guest has forgotten takes a while to stop.
         let is_mounted = match &mismatch {
-            Mismatch::Orphaned { machine, volume } => guest.may_use_volume(machine, volume).await?,
+            Mismatch::Orphaned { machine, volume } => {
+                guest_api::may_use_volume(guest, machine, volume).await?
+            }
             Mismatch::Stale(_) => false,
         };
         Ok::<_, Error>((!is_mounted).then_some(mismatch))

@@ -8,6 +8,7 @@ use guestcluster_planner::volumes::attachments::Mismatch;
 use http::Request;
 use serde_json::{Value, json};
 
+use super::guest_api;
 use crate::controllers::guest_cluster::execute::credentials::Credentials;
 use crate::controllers::guest_cluster::execute::objects::Objects;
 use crate::controllers::guest_cluster::guest_clients::GuestWriter;
@@ -29,7 +30,9 @@ pub(crate) async fn repair_attachment(
                 ensure_lacks(objects, &attachment.node, &attachment.volume).await?;
             }
             guest
-                .write(state, async |api| api.delete_attachment(attachment).await)
+                .write(state, async |api| {
+                    guest_api::delete_attachment(api, attachment).await
+                })
                 .await?;
         }
         Mismatch::Orphaned { machine, volume } => unplug(objects, machine, volume).await?,

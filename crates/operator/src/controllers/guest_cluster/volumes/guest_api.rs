@@ -15,61 +15,66 @@ use crate::guest::api::list::{Lister, with_probe_timeout};
 
 const PAGE_SIZE: u32 = 250;
 
-impl GuestApi<'_> {
-    /// Lists the driver's attachments. `is_volume` tells whether a DataVolume has this name.
-    pub(crate) async fn attachments(
-        &self,
-        machines: usize,
-        is_volume: impl Fn(&str) -> bool,
-    ) -> Result<Vec<Attachment>, Error> {
-        with_probe_timeout(Box::pin(async {
-            let client = self.client().await?;
-            let api = &Api::<VolumeAttachment>::all(client.clone());
-            let fetch = |params| async move {
-                let page = api.list(&params).await?;
-                Ok((page.iter().filter_map(attachment).collect(), page.metadata))
-            };
-            let mut lister = Lister::new(self.calls, machines);
-            let params = ListParams::default().limit(PAGE_SIZE);
-            let mut all = lister
-                .list_all("list VolumeAttachments", params, fetch)
-                .await?;
-            // Only a PV that the driver provisioned is named after its DataVolume.
-            if !all.iter().all(|attachment| is_volume(&attachment.volume)) {
-                let handles = volume_handles(client, &mut lister).await?;
-                for attachment in &mut all {
-                    if let Some(handle) = handles.get(&attachment.volume) {
-                        attachment.volume.clone_from(handle);
-                    }
+/// Lists the driver's attachments. `is_volume` tells whether a DataVolume has this name.
+pub(super) async fn attachments(
+    guest: &GuestApi<'_>,
+    machines: usize,
+    is_volume: impl Fn(&str) -> bool,
+) -> Result<Vec<Attachment>, Error> {
+    with_probe_timeout(Box::pin(async {
+        let client = guest.client().await?;
+        let api = &Api::<VolumeAttachment>::all(client.clone());
+        let fetch = |params| async move {
+            let page = api.list(&params).await?;
+            Ok((page.iter().filter_map(attachment).collect(), page.metadata))
+        };
+        let mut lister = Lister::new(guest.calls, machines);
+        let params = ListParams::default().limit(PAGE_SIZE);
+        let mut all = lister
+            .list_all("list VolumeAttachments", params, fetch)
+            .await?;
+        // Only a PV that the driver provisioned is named after its DataVolume.
+        if !all.iter().all(|attachment| is_volume(&attachment.volume)) {
+            let handles = volume_handles(client, &mut lister).await?;
+            for attachment in &mut all {
+                if let Some(handle) = handles.get(&attachment.volume) {
+                    attachment.volume.clone_from(handle);
                 }
             }
-            Ok(all)
-        }))
-        .await
-    }
-
-    /// Returns whether the kubelet may have the volume mounted.
-    pub(crate) async fn may_use_volume(&self, node: &str, volume: &str) -> Result<bool, Error> {
-        let api = Api::<Node>::all(self.client().await?);
-        let node = self.calls.read(&api, node).await.map_err(Error::Guest)?;
-        let name = format!("kubernetes.io/csi/{DRIVER}^{volume}");
-        let status = node.and_then(|node| node.status);
-        Ok(status.is_none_or(|status| status.volumes_in_use.unwrap_or_default().contains(&name)))
-    }
-
-    /// Deletes a VolumeAttachment unless it has changed since it was read.
-    pub(crate) async fn delete_attachment(&self, attachment: &Attachment) -> Result<(), Error> {
-        let api = Api::<VolumeAttachment>::all(self.client().await?);
-        let params = DeleteParams::default().preconditions(Preconditions {
-            uid: None,
-            resource_version: Some(attachment.resource_version.clone()),
-        });
-        let call = format!("delete VolumeAttachment {}", attachment.name);
-        let deletion = api.delete(&attachment.name, &params);
-        match self.calls.with_timeout(call, deletion).await {
-            Err(error) if !error.is_not_found() => Err(Error::Guest(error)),
-            _ => Ok(()),
         }
+        Ok(all)
+    }))
+    .await
+}
+
+/// Returns whether the kubelet may have the volume mounted.
+pub(super) async fn may_use_volume(
+    guest: &GuestApi<'_>,
+    node: &str,
+    volume: &str,
+) -> Result<bool, Error> {
+    let api = Api::<Node>::all(guest.client().await?);
+    let node = guest.calls.read(&api, node).await.map_err(Error::Guest)?;
+    let name = format!("kubernetes.io/csi/{DRIVER}^{volume}");
+    let status = node.and_then(|node| node.status);
+    Ok(status.is_none_or(|status| status.volumes_in_use.unwrap_or_default().contains(&name)))
+}
+
+/// Deletes a VolumeAttachment unless it has changed since it was read.
+pub(super) async fn delete_attachment(
+    guest: &GuestApi<'_>,
+    attachment: &Attachment,
+) -> Result<(), Error> {
+    let api = Api::<VolumeAttachment>::all(guest.client().await?);
+    let params = DeleteParams::default().preconditions(Preconditions {
+        uid: None,
+        resource_version: Some(attachment.resource_version.clone()),
+    });
+    let call = format!("delete VolumeAttachment {}", attachment.name);
+    let deletion = api.delete(&attachment.name, &params);
+    match guest.calls.with_timeout(call, deletion).await {
+        Err(error) if !error.is_not_found() => Err(Error::Guest(error)),
+        _ => Ok(()),
     }
 }
 

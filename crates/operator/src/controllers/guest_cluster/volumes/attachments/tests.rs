@@ -113,11 +113,17 @@ async fn repairs_only_lasting_and_unchanged_differences() {
     let label = json!({ "metadata": { "labels": { "changed": "true" } } });
     send(&client, "PATCH", &format!("{ATTACHMENTS}/lost"), label).await;
     let delete = async |mismatch: &Mismatch| match mismatch {
-        Mismatch::Stale(attachment) => guest.delete_attachment(attachment).await,
+        Mismatch::Stale(attachment) => guest_api::delete_attachment(&guest, attachment).await,
         Mismatch::Orphaned { .. } => panic!("{mismatch}"),
     };
     assert!(delete(&found[0]).await.is_err());
     assert_eq!(after(&guest, 4).await, found[1..]);
     delete(&after(&guest, 5).await[0]).await.unwrap();
-    assert_eq!(guest.attachments(1, |_| true).await.unwrap().len(), 1);
+    assert_eq!(
+        guest_api::attachments(&guest, 1, |_| true)
+            .await
+            .unwrap()
+            .len(),
+        1
+    );
 }
