@@ -210,11 +210,15 @@ pub struct GuestClusterBackupSpec {
 #[serde(rename_all = "camelCase")]
 #[schemars(transform = crate::limits::status)]
 pub struct GuestClusterBackupStatus {
+    /// The `metadata.generation` that this status describes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub observed_generation: Option<i64>,
     /// `Pending`, `Running`, `Completed` or `Failed`.
     #[serde(default)]
     pub phase: BackupPhase,
     /// `Taken` is set when the backup ends. It is True with the reason `Stored`, or False with
-    /// `BackupFailed` or `EarlierFileFound`.
+    /// `BackupFailed` or `EarlierFileFound`. `Reconciling` is set until then, and `Stalled` after a
+    /// failure.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
     pub conditions: Vec<Condition>,

@@ -20,11 +20,24 @@ is Current gcc/standard
 is Current gcr/standard
 kubectl delete -f examples/classes/rollout.yaml -f examples/classes/class.yaml --wait=false
 
+step a backup that waits for its guest
+kubectl -n "$ns" create -f - -o json <<YAML | kstatus | has ^InProgress
+apiVersion: guestcluster.dev/v1alpha1
+kind: GuestClusterBackup
+metadata: {name: early}
+spec: {clusterName: prod}
+YAML
+is InProgress gcb/early Reconciling
+
 step a new guest
 create_guest '{}' -o json | kstatus | has ^InProgress
 is InProgress guestcluster/prod Reconciling
 settle
 is Current guestcluster/prod
+
+step the backup fails for lack of a destination
+is Failed gcb/early Taken=False
+kubectl -n "$ns" delete gcb early
 
 step a paused guest
 kubectl -n "$ns" patch guestcluster prod --type=merge -p '{"spec": {"paused": true}}' -o json | kstatus | has ^InProgress

@@ -26,6 +26,7 @@ pub(crate) fn slim(backup: &mut GuestClusterBackup) {
         namespace: meta.namespace,
         uid: meta.uid,
         resource_version: meta.resource_version,
+        generation: meta.generation,
         creation_timestamp: meta.creation_timestamp,
         deletion_timestamp: meta.deletion_timestamp,
         labels: trigger.map(|label| [label].into()),

@@ -126,6 +126,14 @@ pub fn next_step_with<'a>(input: &Input<'a>, storage: &Storage) -> Option<Step<'
         .or_else(|| policy::next_step(input, storage))
         .or_else(manual)
         .or_else(|| expire(false))
+        .or_else(|| live().find_map(acknowledge_edit))
+}
+
+/// The statuses of earlier releases have no generation, and need no write.
+fn acknowledge_edit(backup: &GuestClusterBackup) -> Option<Step<'_>> {
+    let status = backup.status.as_ref()?;
+    let is_behind = status.observed_generation? < backup.metadata.generation?;
+    is_behind.then(|| set_status(backup, status.clone()))?
 }
 
 /// Returns why no backup may start or be deleted.
@@ -153,7 +161,14 @@ fn phase(backup: &GuestClusterBackup) -> BackupPhase {
         .unwrap_or_default()
 }
 
-fn set_status(backup: &GuestClusterBackup, status: GuestClusterBackupStatus) -> Option<Step<'_>> {
+fn set_status(
+    backup: &GuestClusterBackup,
+    mut status: GuestClusterBackupStatus,
+) -> Option<Step<'_>> {
+    status.observed_generation = backup.metadata.generation;
+    if let Some(condition) = task::reconciling(backup, &status) {
+        status.conditions = vec![condition];
+    }
     (backup.status.as_ref() != Some(&status)).then(|| Step::SetStatus(backup, Box::new(status)))
 }
 

@@ -3,7 +3,7 @@
 use guestcluster_api::backup::{
     BackupPhase, EarlierFile, GuestClusterBackupStatus, Rehearsal, TAKEN,
 };
-use guestcluster_api::{GuestClusterBackup, PodFailure, labels};
+use guestcluster_api::{ConditionType, GuestClusterBackup, PodFailure, labels};
 use k8s_openapi::api::core::v1::{ContainerState, Pod, PodStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -219,6 +219,26 @@ fn taken(status: &GuestClusterBackupStatus, is_earlier: bool, time: Time) -> Con
     }
 }
 
+/// Returns the condition that tells kstatus, and so Flux, that a backup has not ended.
+pub(super) fn reconciling(
+    backup: &GuestClusterBackup,
+    status: &GuestClusterBackupStatus,
+) -> Option<Condition> {
+    let reason = match status.phase {
+        BackupPhase::Pending => "Pending",
+        BackupPhase::Running => "Running",
+        BackupPhase::Completed | BackupPhase::Failed => return None,
+    };
+    Some(Condition {
+        type_: ConditionType::Reconciling.as_str().to_owned(),
+        status: "True".to_owned(),
+        reason: reason.to_owned(),
+        message: status.message.clone().unwrap_or_default(),
+        last_transition_time: backup.creation_timestamp()?,
+        observed_generation: None,
+    })
+}
+
 /// Returns the warning to publish with this status: why the backup has just ended without a new file.
 pub fn warning<'a>(
     backup: &GuestClusterBackup,
@@ -269,7 +289,13 @@ pub(super) fn record_exit(
             if let Some(earlier) = earlier {
                 adopt(status, earlier);
             }
-            status.conditions = vec![taken(status, is_earlier, time)];
+            let taken = taken(status, is_earlier, time);
+            let stalled = (status.phase == BackupPhase::Failed).then(|| Condition {
+                type_: ConditionType::Stalled.as_str().to_owned(),
+                status: "True".to_owned(),
+                ..taken.clone()
+            });
+            status.conditions = [taken].into_iter().chain(stalled).collect();
         }
         Task::Rehearse => {
             let before = status.rehearsal.take();

@@ -242,3 +242,32 @@ fn condition_says_whether_a_backup_was_taken(
     let taken = &json!(site.backups[0].status)["conditions"][0];
     assert_eq!([&taken["status"], &taken["reason"]], expected);
 }
+
+/// Returns what kstatus reads: the observed generation, and the conditions that are True.
+fn kstatus(site: &Site) -> String {
+    let status = site.backups[0].status.as_ref().unwrap();
+    let set = status.conditions.iter().filter(|c| c.status == "True");
+    let set: Vec<_> = set.map(|c| &*c.type_).collect();
+    format!("{} {}", json!(status)["observedGeneration"], set.join(" "))
+}
+
+#[rstest]
+#[case(None, "Taken")]
+#[case(Some(Task::Save), "Stalled")]
+fn a_backup_follows_kstatus(#[case] failing: Option<Task>, #[case] end: &str) {
+    let mut site = Site::new();
+    (site.failing, site.policy().suspend) = (failing, true);
+    site.request();
+    site.backups[0].metadata.generation = Some(1);
+    site.status().initialised = false;
+    site.run(2);
+    assert_eq!((site.steps, &*kstatus(&site)), (1, "1 Reconciling"));
+    site.status().initialised = true;
+    site.step();
+    assert_eq!(kstatus(&site), "1 Reconciling");
+    site.run(1);
+    assert_eq!(kstatus(&site), format!("1 {end}"));
+    site.backups[0].metadata.generation = Some(3);
+    site.run(1);
+    assert_eq!(kstatus(&site), format!("3 {end}"));
+}
