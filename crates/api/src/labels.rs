@@ -152,6 +152,7 @@ pub const AUTOSCALER: &str = "guestcluster.dev/autoscaler";
 /// On the CSI controller's objects and Pod: the name of the GuestCluster.
 pub const CSI: &str = "guestcluster.dev/csi";
 /// On a PVC that outlived its cluster because of `deletion.disks: Retain`.
+/// As an annotation: on such a volume or snapshot.
 pub const RETAINED: &str = "guestcluster.dev/retained";
 /// On the Pod and PVC that hold a restore's snapshot: their name.
 /// As an annotation: the ID of the restore that restarted flannel's Pods, or that changed a survivor's user-data.
@@ -185,6 +186,8 @@ pub const LOAD_BALANCER_ADDRESSES: &str = "guestcluster.dev/load-balancer-addres
 pub const ISSUER: &str = "guestcluster.dev/issuer";
 /// Annotation on that ConfigMap: when it was last written (RFC 3339).
 pub const PUBLISHED_AT: &str = "guestcluster.dev/published-at";
+/// Annotation on a user-data Secret: when its machine was created (RFC 3339).
+pub const CREATED_AT: &str = "guestcluster.dev/created-at";
 /// Annotation on a user-data Secret: the ID of its bootstrap token.
 pub const TOKEN_ID: &str = "guestcluster.dev/token-id";
 /// Annotation on the user-data Secret of a machine that boots before it may join: `waiting`, and then

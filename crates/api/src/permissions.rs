@@ -170,8 +170,8 @@ pub const RULES: &[Rule] = &[
     rule(
         "snapshot.storage.k8s.io",
         &["volumesnapshots"],
-        &["get", "list", "watch", "create", "delete"],
-        "back up volumes, and delete a guest's snapshots with it",
+        &["get", "list", "watch", "create", "patch", "delete"],
+        "back up volumes, and delete or retain a guest's snapshots",
     ),
     rule(
         "cdi.kubevirt.io",

@@ -79,6 +79,7 @@ mod tenancy;
 mod turns;
 mod upgrades;
 mod upkeep;
+mod velero;
 mod volumes;
 mod windows;
 

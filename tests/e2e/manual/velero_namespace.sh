@@ -7,10 +7,27 @@ identity() {
 	field vm,dv '.items[*].metadata.name'
 	field pvc '.items[*].spec.volumeName'
 	field secret/prod-ca '.data.tls\.crt'
+	field secret/prod-cp-1-user-data '.metadata.annotations.guestcluster\.dev/created-at' | grep .
 	field service/prod-cp-1 .spec.clusterIP
 	field service/prod-api '.spec.ports[0].nodePort'
 	guest get node,configmap -o 'jsonpath={.items[*].metadata.uid}'
 }
+
+step an earlier guest retains a volume
+create_guest '{"deletion": {"disks": "Retain"}, "controlPlane": {"machine": {"rootDisk": {"storageClassName": "missing"}}}}'
+kubectl -n tenant-a wait guestcluster/prod '--for=jsonpath={.metadata.finalizers}'
+kubectl -n tenant-a create -f - <<YAML
+apiVersion: cdi.kubevirt.io/v1beta1
+kind: DataVolume
+metadata:
+  name: earlier
+  labels: {guestcluster.dev/cluster: prod, guestcluster.dev/disk: volume}
+spec:
+  source: {blank: {}}
+  storage: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+YAML
+kubectl -n tenant-a wait pvc/earlier --for=create
+kubectl -n tenant-a delete guestcluster prod
 
 step start Velero and a guest
 create_guest '{}'
@@ -48,8 +65,9 @@ connect
 diff <(echo "$before") - <<< "$(identity)"
 field guestcluster/prod .status.originalUID | has "$uid"
 
-step deleting it leaves nothing
+step deleting it leaves only that volume
 kubectl -n tenant-a delete guestcluster prod
+kubectl -n tenant-a delete dv earlier
 eventually 'No resources' kubectl -n tenant-a get vm,dv,pvc,secret,service -l guestcluster.dev/cluster
 kubectl patch pv "${volumes[@]}" -p '{"spec": {"persistentVolumeReclaimPolicy": "Delete"}}'
 velero restore delete --all --confirm

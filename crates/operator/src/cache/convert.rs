@@ -38,6 +38,9 @@ pub(crate) fn secret<K: Resource>(object: &K) -> Secret {
         version: annotations.get(labels::API_SERVER_VERSION).cloned(),
         from_pool: annotations.get(labels::FROM_POOL).cloned(),
         networks: nic_record(object).unwrap_or_default(),
+        created_at: annotations
+            .get(labels::CREATED_AT)
+            .and_then(|time| time.parse().ok()),
         token_id: annotations.get(labels::TOKEN_ID).cloned(),
         turn: annotations
             .get(labels::JOIN_TURN)

@@ -134,21 +134,17 @@ fn has_old_certificate_settings(context: &Context<'_>, machine: &MachineView<'_>
     recorded.is_some_and(|digest| *digest != manifests::certificate_digest(context.desired))
 }
 
-/// A VM can be recreated on its old disk, so the machine dates from its user-data, or from the
-/// baked image of that disk.
+/// A machine is as old as the baked image of its disk.
 fn predates_rollout_after(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     let image = machine.root_disk.and_then(|disk| disk.node_image.as_ref());
     // An image refresh has nothing new for a pool with an image of its own.
     let after = image
         .and(context.desired.rollout_after)
         .or_else(|| context.desired.own_rollout_after());
-    let (Some(after), Some(vm)) = (after, machine.vm) else {
+    let Some(after) = machine.vm.and(after) else {
         return false;
     };
-    let created = machine
-        .user_data
-        .map_or(vm.meta.created, |secret| secret.meta.created);
-    let is_older = created.is_some_and(|created| created < after)
+    let is_older = machine.created().is_some_and(|created| created < after)
         || image.is_some_and(|name| baking::predates(name, Some(after), context.now));
     after <= context.now && is_older && !context.awaits_fresh_image
 }

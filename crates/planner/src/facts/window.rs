@@ -168,7 +168,8 @@ fn begun(context: &Context<'_>, pool: &Pool) -> usize {
     }
     machines.sort_by_key(|m| m.ordinal);
     let is_replacement = |m: &&MachineView<'_>| {
-        let created = m.root_disk.and_then(|disk| disk.meta.created);
+        let disk = m.root_disk.and_then(|disk| disk.meta.created);
+        let created = disk.map(|at| m.created().map_or(at, |own| own.min(at)));
         !context.is_outdated(m)
             && created.is_some_and(|at| context.desired.calendar().wait(at).is_none())
     };

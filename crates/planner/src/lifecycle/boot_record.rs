@@ -1,5 +1,5 @@
-//! Records a machine's Service IP and API server version on its user-data Secret. Unlike status,
-//! the Secret survives orphaning and restores.
+//! Records a machine's age, Service IP and API server version on its user-data Secret. Unlike
+//! status, the Secret survives orphaning and restores.
 
 use std::collections::BTreeMap;
 
@@ -47,6 +47,9 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
             continue;
         };
         let mut annotations = BTreeMap::new();
+        if let (None, Some(created)) = (secret.created_at, secret.meta.created) {
+            annotations.insert(labels::CREATED_AT, created.to_string());
+        }
         if secret.address.is_none()
             && let Some(address) = working_address(machine)
         {

@@ -316,7 +316,7 @@ pub struct Meta {
     pub resource_version: String,
     /// The object is terminating.
     pub deleting: bool,
-    /// Creation time.
+    /// Creation time. A restore of the namespace resets it, so it suits only timeouts.
     pub created: Option<Timestamp>,
     /// Value of the machine label, on objects of one machine.
     pub machine: Option<String>,
@@ -326,6 +326,8 @@ pub struct Meta {
     pub ownerless: bool,
     /// Its machine was adopted from Cluster API.
     pub adopted: bool,
+    /// It is a volume or snapshot that is marked as retained.
+    pub retained: bool,
 }
 
 /// A managed Secret, without its data.
@@ -333,6 +335,8 @@ pub struct Meta {
 pub struct Secret {
     /// Identity.
     pub meta: Meta,
+    /// User-data: the value of `guestcluster.dev/created-at`.
+    pub created_at: Option<Timestamp>,
     /// ID of the bootstrap token that it contains.
     pub token_id: Option<String>,
     /// On the user-data of a machine that booted before it could join: whether it may by now.

@@ -62,8 +62,9 @@ fn the_specs_parse_whole_and_render_the_same_objects() {
     }
 }
 
-/// Applies the only migration: each machine's Secret records that its kubelet asks for certificates.
-fn migrate_kubelets(guest: &mut StoredGuest, settings: &Settings) {
+/// Applies the only migration: each machine's Secret records its age, and that its kubelet asks for
+/// certificates.
+fn migrate_user_data(guest: &mut StoredGuest, settings: &Settings) {
     let desired = Desired::parse(&guest.cluster, settings).unwrap();
     let previous = guest.cluster.status.as_ref().unwrap();
     let actions = plan(&desired, &guest.observed, previous, guest.now).actions;
@@ -76,12 +77,15 @@ fn migrate_kubelets(guest: &mut StoredGuest, settings: &Settings) {
         else {
             panic!("{action:?}");
         };
+        let secret = guest.observed.secrets.get_mut(&object.name).unwrap();
         assert_eq!(
             json!(annotations),
-            json!({"guestcluster.dev/signed-kubelet": "true"})
+            json!({
+                "guestcluster.dev/created-at": secret.meta.created.unwrap().to_string(),
+                "guestcluster.dev/signed-kubelet": "true",
+            })
         );
-        let secret = guest.observed.secrets.get_mut(&object.name).unwrap();
-        secret.signed_kubelet = true;
+        (secret.signed_kubelet, secret.created_at) = (true, secret.meta.created);
     }
 }
 
@@ -95,7 +99,7 @@ fn an_upgrade_leaves_the_guest_its_record_and_its_images_alone(
     let images: Vec<_> = images
         .map(|image| (image, Some(Builder::default())))
         .collect();
-    migrate_kubelets(&mut guest, &settings);
+    migrate_user_data(&mut guest, &settings);
     // The second reconcile starts from the status that the first one wrote.
     for _ in 0..2 {
         let (cluster, observed) = (&guest.cluster, &guest.observed);

@@ -95,7 +95,7 @@ impl Objects {
         metas.filter_map(|meta| meta.machine.as_ref())
     }
 
-    fn meta(&mut self, kind: Kind, name: &str) -> Option<&mut Meta> {
+    pub(super) fn meta(&mut self, kind: Kind, name: &str) -> Option<&mut Meta> {
         match kind {
             _ if autoscaler::owns(kind, name) => self
                 .autoscaler
@@ -326,6 +326,7 @@ impl World {
                 .as_str()
                 .and_then(NicRecord::parse)
                 .unwrap_or_default(),
+            created_at: fields.token_id.as_ref().map(|_| self.now),
             token_id: fields.token_id,
             turn: metadata["annotations"][labels::JOIN_TURN]
                 .as_str()

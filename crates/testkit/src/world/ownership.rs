@@ -57,6 +57,24 @@ impl World {
         self.reconcile(super::ReconcileFault::None);
     }
 
+    /// Like [`Self::orphan_and_take_back`], with the new creation times that Velero causes.
+    pub fn restore_namespace(&mut self) {
+        let objects = &mut self.objects;
+        let (disks, csi) = (objects.disks.values_mut(), &mut objects.csi);
+        let disks = disks.chain(csi.data_volumes.values_mut());
+        let snapshots = csi.snapshots.iter_mut().flatten();
+        let all = disks
+            .map(|disk| &mut disk.meta)
+            .chain(snapshots.map(|(_, snapshot)| &mut snapshot.meta))
+            .chain(objects.secrets.values_mut().map(|secret| &mut secret.meta))
+            .chain(objects.services.values_mut().map(|own| &mut own.meta))
+            .chain(objects.vms.values_mut().map(|vm| &mut vm.meta));
+        for meta in all {
+            meta.created = Some(self.now);
+        }
+        self.orphan_and_take_back();
+    }
+
     /// Whether a GuestCluster is being orphaned, or has yet to take its guest back.
     pub fn is_changing_owner(&self) -> bool {
         self.former.is_some()
@@ -120,11 +138,19 @@ impl World {
         {
             vm.delete_first |= annotations.contains_key(labels::DELETE_MACHINE);
         }
+        if let (Some(meta), Action::Annotate { annotations, .. }) =
+            (self.objects.meta(object.kind, &object.name), action)
+        {
+            meta.retained |= annotations.contains_key(labels::RETAINED);
+        }
         let secret = self.objects.secrets.get_mut(&object.name);
         let (Some(secret), Action::Annotate { annotations, .. }) = (secret, action) else {
             return;
         };
         secret.signed_kubelet |= annotations.contains_key(labels::SIGNED_KUBELET);
+        if let Some(text) = annotations.get(labels::CREATED_AT) {
+            secret.created_at = text.parse().ok();
+        }
         if let Some(text) = annotations.get(labels::JOIN_TURN) {
             secret.turn = guestcluster_planner::turns::Turn::parse(text);
         }

@@ -18,6 +18,7 @@ pub(crate) fn meta<K: Resource>(object: &K) -> Meta {
         machine: object.labels().get(labels::MACHINE).cloned(),
         pool: object.labels().get(labels::POOL).cloned(),
         adopted: has_label(object, labels::ADOPTED),
+        retained: object.annotations().contains_key(labels::RETAINED),
     }
 }
 

@@ -16,6 +16,14 @@ const CRASH_LOOP: u32 = 3;
 pub const POST_COMMANDS_PERIOD: SignedDuration = SignedDuration::from_mins(30);
 
 impl MachineView<'_> {
+    /// Returns when the machine was created. Its objects may have been recreated since.
+    pub(crate) fn created(&self) -> Option<Timestamp> {
+        match self.user_data {
+            Some(secret) => secret.created_at.or(secret.meta.created),
+            None => self.vm?.meta.created,
+        }
+    }
+
     /// Returns whether CDI is at work on the root disk that its VM waits for, and no other disk is pending.
     pub(crate) fn is_filling_disk(&self) -> bool {
         let is_filling = |disk: &crate::model::observed::Disk| {

@@ -48,8 +48,7 @@ pub(crate) fn resume_by(
     let kubelet_life: SignedDuration = kubelet_life.unwrap_or(KUBELET_CERTIFICATE_LIFE);
     let expiries = machines.values().filter_map(|machine| {
         let stopped = machine.vm?.hibernated_at?;
-        let created = machine.user_data.and_then(|secret| secret.meta.created);
-        let created = created.unwrap_or(stopped);
+        let created = machine.created().map_or(stopped, |at| at.min(stopped));
         // A kubelet renews its certificate before nine tenths of its lifetime have passed.
         let kubelet = after(created, kubelet_life).max(after(stopped, kubelet_life / 10));
         let probed = control_plane

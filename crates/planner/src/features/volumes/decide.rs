@@ -4,7 +4,7 @@ use guestcluster_api::labels::{self, secret_purpose};
 use guestcluster_api::names;
 
 use crate::facts::{Context, sidecar};
-use crate::lifecycle::deletion::volumes::delete_controller;
+use crate::lifecycle::deletion::volumes::{delete_controller, mark_retained};
 use crate::lifecycle::{Flow, PlanBuilder};
 use crate::manifests::csi::controller;
 use crate::model::action::{Action, Kind, NodeAnnotation};
@@ -26,6 +26,7 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     if !context.initialised || observed.taken.contains_key(&name) {
         return Flow::Next;
     }
+    mark_retained(context, plan, false);
     if let Some((metadata, previous)) = sidecar::due_kubeconfig(context, &name, secret_purpose::CSI)
     {
         plan.push(Action::IssueCsiKubeconfig(metadata, previous));

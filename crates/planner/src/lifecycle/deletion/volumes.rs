@@ -1,12 +1,12 @@
 //! Deletes the CSI controller and a guest's volumes.
 
-use guestcluster_api::names;
 use guestcluster_api::spec::DiskPolicy;
+use guestcluster_api::{labels, names};
 
 use crate::facts::Context;
 use crate::facts::removal::Grounds;
 use crate::lifecycle::PlanBuilder;
-use crate::model::action::Kind;
+use crate::model::action::{Action, Kind, VersionedRef};
 use crate::model::desired::Desired;
 use crate::model::observed::{Meta, Observed};
 use crate::model::volumes::snapshots;
@@ -20,6 +20,7 @@ pub(crate) fn delete_controller(context: &Context<'_>, plan: &mut PlanBuilder, r
 
 /// Deletes the volumes of a deleted guest. Returns whether they and the controller are gone.
 pub(crate) fn ensure_deleted(context: &Context<'_>, plan: &mut PlanBuilder, reason: &str) -> bool {
+    mark_retained(context, plan, context.desired.disks == DiskPolicy::Retain);
     for (kind, name, meta) in volumes_to_delete(context.desired, context.observed) {
         // PVCs are garbage-collected with their DataVolume.
         if kind != Kind::Claim {
@@ -42,22 +43,48 @@ pub(crate) fn remaining_objects(desired: &Desired, observed: &Observed) -> Vec<S
         .collect()
 }
 
-/// Volumes carry only the guest's name. Those older than the guest were retained by an earlier one,
-/// and while there is a predecessor they all belong to it.
-fn volumes_to_delete<'a>(
-    desired: &Desired,
-    observed: &'a Observed,
-) -> Vec<(Kind, &'a String, &'a Meta)> {
-    if desired.disks == DiskPolicy::Retain || observed.predecessor.is_some() {
-        return Vec::new();
+/// Marks the volumes of an earlier guest, or `all`. After a restore of the namespace, their age no
+/// longer identifies them.
+pub(crate) fn mark_retained(context: &Context<'_>, plan: &mut PlanBuilder, all: bool) {
+    let (desired, observed) = (context.desired, context.observed);
+    for (kind, name, meta) in volumes(observed) {
+        let can_mark = kind != Kind::Claim && !meta.retained && !meta.deleting;
+        if can_mark && (all || predates_guest(desired, observed, meta)) {
+            plan.push(Action::Annotate {
+                object: VersionedRef::new(kind, name, meta),
+                annotations: [(labels::RETAINED, "true".to_owned())].into(),
+            });
+        }
     }
+}
+
+/// Volumes carry only the guest's name, and earlier releases retained them without a mark.
+fn predates_guest(desired: &Desired, observed: &Observed, volume: &Meta) -> bool {
     // A guest that was taken back is older than its GuestCluster.
     let ca = observed
         .secrets
         .get(&names::secrets::ca(&desired.identity.name));
-    let created = ca
-        .and_then(|ca| ca.meta.created)
-        .or(desired.identity.created);
+    let created = ca.and_then(|ca| ca.meta.created);
+    volume.created < created.or(desired.identity.created)
+}
+
+fn volumes_to_delete<'a>(
+    desired: &Desired,
+    observed: &'a Observed,
+) -> Vec<(Kind, &'a String, &'a Meta)> {
+    if desired.disks == DiskPolicy::Retain {
+        return Vec::new();
+    }
+    let mut all = volumes(observed);
+    all.retain(|(_, _, meta)| !meta.retained && !predates_guest(desired, observed, meta));
+    all
+}
+
+/// While there is a predecessor, all volumes belong to it.
+fn volumes(observed: &Observed) -> Vec<(Kind, &String, &Meta)> {
+    if observed.predecessor.is_some() {
+        return Vec::new();
+    }
     let csi = &observed.csi;
     let data_volumes = csi
         .data_volumes
@@ -74,6 +101,5 @@ fn volumes_to_delete<'a>(
     snapshots
         .chain(data_volumes)
         .chain(pvcs.map(|(name, meta)| (Kind::Claim, name, meta)))
-        .filter(|(_, _, meta)| meta.created >= created)
         .collect()
 }

@@ -71,6 +71,7 @@ pub(super) async fn write_user_data(
         prepare_join(guests, run, &token, &request.machine, is_member).await?;
     }
     let mut metadata = secret_metadata(request, token.id());
+    metadata["annotations"][labels::CREATED_AT] = json!(run.now.to_string());
     let pool = run.scope.desired.pool(&request.pool);
     if let Some(digest) = pool.and_then(|pool| files_digest(pool, &options.files)) {
         metadata["annotations"][labels::FILES_DIGEST] = json!(digest);
