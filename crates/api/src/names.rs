@@ -11,7 +11,7 @@ pub const CONTROL_PLANE_POOL: &str = "cp";
 pub const CONTROL_PLANE_PRIORITY_CLASS: &str = "guestcluster-control-plane";
 
 /// Returns `<cluster>-<pool>-<n>`, the name of a machine's VM, address Service, Node and etcd
-/// member. Ordinals increase per pool and are never reused.
+/// member. Ordinals increase per pool. A guest that is recreated from a backup may reuse later ones.
 pub fn machine(cluster: &str, pool: &str, ordinal: u32) -> String {
     format!("{cluster}-{pool}-{ordinal}")
 }

@@ -9,7 +9,8 @@
 //! 2. A plan has at most one disruptive action, except during deletion.
 //! 3. Nothing is deleted because something is unreachable or a user deleted a related object. The
 //!    operator never costs etcd its quorum, unless a user requests a restore.
-//! 4. A machine's name is recorded in status before its first object is created, and never reused.
+//! 4. A machine's name is recorded in status before its first object is created. Only a guest that is
+//!    recreated, or has lost its status and its lasting record, can reuse it.
 //! 5. A joined machine is removed only after status records why. A stopped machine stays stopped,
 //!    unless it has permanently left etcd.
 //! 6. Once faults stop, the guest becomes ready and writes cease.

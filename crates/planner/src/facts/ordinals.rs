@@ -1,4 +1,4 @@
-//! Allocates machine names without ever reusing one.
+//! Allocates machine names without reusing one that the guest knows of.
 //!
 //! A name is reserved in status, in phase `Wanted`, before the machine's first object is created.
 //! The phase advances as soon as an object is observed, and a machine is removed only after that.

@@ -12,7 +12,7 @@ use crate::model::observed::EtcdMember;
 use crate::model::time::after;
 
 /// Time a machine keeps serving after its removal from the endpoint, while load balancers and
-/// kube-proxies catch up. See `docs/dev/measurements.md`.
+/// kube-proxies catch up.
 const ENDPOINT_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(2);
 /// Keepalived takes up to 2 s to notice the cordon, and as long again to move the VIP.
 const VIP_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(6);
