@@ -107,7 +107,7 @@ impl Mode {
             Activity::Routing         => [R, R, R, W, R, R, R, R, R, R, R, R, X, X, R],
             Activity::ForcedDrain     => [R, R, R, R, R, R, R, R, R, R, R, R, X, X, R],
             Activity::Ownership       => [R, R, W, W, R, R, R, R, R, R, R, W, X, X, R],
-            Activity::Revocation      => [R, R, R, W, R, R, R, R, R, R, R, W, X, X, R],
+            Activity::Revocation      => [R, R, R, W, R, R, R, R, R, R, R, R, X, X, R],
             Activity::Restore         => [R, R, W, W, R, R, R, R, R, X, R, W, X, X, W],
             Activity::Hibernation     => [R, R, W, W, W, W, W, W, R, R, R, W, X, X, W],
             Activity::Resume          => [R, R, W, W, W, R, W, R, R, W, R, W, X, X, W],

@@ -150,7 +150,7 @@ fn run(context: &Context<'_>) -> Plan {
     }
     restore::decide::report_phase(context, &mut plan);
     // Guests are polled, not watched. Keep their status fresh even when the plan is blocked.
-    if context.initialised && !context.desired.identity.deleting {
+    if context.initialised && !context.desired.is_being_removed() {
         plan.requeue_at(context.in_seconds(60), "guest probe");
     }
     plan.inner

@@ -190,7 +190,7 @@ impl Record {
         // Admission does not compare `spec.security` when a class is added.
         let is_unguarded =
             status.class.is_some() || desired.security.hardened || desired.issuer().is_some();
-        let may_differ = desired.identity.deleting
+        let may_differ = desired.is_being_removed()
             || (is_unguarded && context.initialised && !is_unaccepted(status));
         let immutable = || {
             let mut values = immutable_values(&desired.source.spec, &desired.identity.namespace);

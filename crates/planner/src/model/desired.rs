@@ -308,6 +308,11 @@ impl Desired {
         (desired, is_invalid.then_some(SpecErrors(errors)))
     }
 
+    /// Returns whether the GuestCluster is terminating, and no protection blocks that.
+    pub const fn is_being_removed(&self) -> bool {
+        self.identity.deleting && !self.protected
+    }
+
     /// Returns the named pool.
     pub fn pool(&self, name: &str) -> Option<&Pool> {
         self.pools.iter().find(|pool| pool.name == name)

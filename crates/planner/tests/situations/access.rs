@@ -198,8 +198,45 @@ fn paused_guest_reports_the_group() {
     let mut world = guest();
     play(&mut world, &[Pause(true), REMOVE]);
     assert_revoking(&world);
+    assert_has(
+        &condition(&world.status(), "CredentialsUpToDate"),
+        "set spec.paused to false",
+    );
     play(&mut world, &[Pause(false)]);
     assert_out(&world);
+}
+
+fn revoke_during_blocked_deletion(world: &mut World) {
+    world.edit(|cluster| cluster.spec.deletion.protected = true);
+    world.delete_cluster();
+    world.step(REMOVE);
+    world.step(Step::Revoke);
+}
+
+#[rstest]
+fn blocked_deletion_keeps_nobody_in(#[values(&[], REJECTED, &[BreakSpec(true)])] before: &[Step]) {
+    let mut world = guest();
+    play(&mut world, before);
+    let (machines, old) = (
+        world.running(),
+        world.status().credentials.unwrap().admin_group,
+    );
+    revoke_during_blocked_deletion(&mut world);
+    world.run_until(20, |_, _| false);
+    assert_out(&world);
+    assert_ne!(world.status().credentials.unwrap().admin_group, old);
+    assert_eq!(world.running(), machines);
+    assert_eq!(world.violations(), NOBODY);
+}
+
+#[test]
+fn blocked_deletion_touches_no_guest_that_was_not_taken_back() {
+    let mut world = guest();
+    world.step(LoseStatus);
+    world.reconcile(guestcluster_testkit::ReconcileFault::None);
+    revoke_during_blocked_deletion(&mut world);
+    assert!(world.observe().predecessor.is_some());
+    assert_eq!(world.dry_run().0.actions, []);
 }
 
 #[rstest]

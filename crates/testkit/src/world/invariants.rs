@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 use guestcluster_api::labels::Role;
 use guestcluster_api::{labels, names};
+use guestcluster_planner::action::CredentialsAction::{BindAdmins, SetEndpoint, UnbindGroups};
 use guestcluster_planner::action::{Action, Kind, Object, UserData, VersionedRef};
 use guestcluster_planner::machines::recorded;
 use guestcluster_planner::observed::Observed;
@@ -70,8 +71,14 @@ impl World {
         if desired.paused && observed.infra.forced.is_empty() && !actual.actions.is_empty() {
             self.violate("a paused cluster was written to");
         }
-        let is_slice_update = |action: &Action| matches!(action, Action::Apply(object) if object.kind == Kind::EndpointSlice);
-        let touched = !actual.actions.iter().all(is_slice_update);
+        let routes_or_revokes = |action: &Action| match action {
+            Action::Apply(object) => object.kind == Kind::EndpointSlice,
+            Action::Annotate { object, .. } => object.kind == Kind::Secret,
+            Action::MintKubeconfig { .. }
+            | Action::Credentials(BindAdmins(_) | UnbindGroups(_) | SetEndpoint { .. }) => true,
+            _ => false,
+        };
+        let touched = !actual.actions.iter().all(routes_or_revokes);
         if desired.protected && desired.identity.deleting && touched {
             self.violate("a protected cluster was modified during deletion");
         }

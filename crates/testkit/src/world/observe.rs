@@ -145,7 +145,8 @@ impl World {
             return false;
         };
         let serves = |(name, vm): (&String, &Vm)| vm.ready && role_of(name) == Role::ControlPlane;
-        let deleting = cluster.metadata.deletion_timestamp.is_some();
+        let deleting =
+            cluster.metadata.deletion_timestamp.is_some() && !cluster.spec.deletion.protected;
         !deleting && (self.status().initialised || self.objects.vms.iter().any(serves))
     }
 

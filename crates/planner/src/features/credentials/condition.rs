@@ -1,5 +1,6 @@
 //! The CredentialsUpToDate condition and `status.credentials`.
 
+use guestcluster_api::operations::Mode;
 use guestcluster_api::spec::Credentials;
 use guestcluster_api::status::CredentialsStatus;
 use guestcluster_api::{GuestClusterStatus, Reason, names};
@@ -54,7 +55,14 @@ fn withdrawal(facts: &Facts<'_>) -> Option<Verdict> {
     let rollout = is_removed
         .then_some("the replacement of the API servers that accept the removed identity provider");
     if let Some(cause) = revocation::pending(desired, observed, status).or(rollout) {
-        let message = format!("The revocation is waiting for {cause}");
+        let message = if desired.paused {
+            format!(
+                "The revocation is waiting, because {}",
+                Mode::Paused.cause()
+            )
+        } else {
+            format!("The revocation is waiting for {cause}")
+        };
         return Some(no(Reason::Revoking, message));
     }
     let is_unread =

@@ -100,7 +100,7 @@ impl Inherited {
             provider: status.access.as_ref().is_some_and(|own| own.provider),
             ..Self::sizes(status)
         };
-        if !desired.identity.deleting {
+        if !desired.is_being_removed() {
             let current = manifests::certificate_digest(desired);
             all.certificate_settings.retain(|_, own| *own != current);
             all.drain_timeouts

@@ -205,7 +205,7 @@ fn no_response<T>() -> Probe<T> {
 /// Probing starts when a control-plane VMI runs. It stops on deletion, which needs no probes.
 fn should_probe(scope: &Scope<'_>, observed: &Observed) -> bool {
     let is_running = || control_plane_addresses(observed).next().is_some();
-    let is_needed = if scope.desired.identity.deleting {
+    let is_needed = if scope.desired.is_being_removed() {
         // A forced drain needs etcd's health even if a deletion is blocked.
         !observed.infra.forced.is_empty()
     } else {
