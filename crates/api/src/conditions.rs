@@ -364,4 +364,6 @@ documented! {
     AwaitingWindow,
     /// A machine is being restarted on request.
     Restarting,
+    /// Warning: a maintenance window never opens, so planned replacements wait.
+    InvalidWindow,
 }

@@ -101,6 +101,34 @@ pub(crate) fn time(schema: &mut Schema) {
     );
 }
 
+/// Windows whose cron fields are in range, and name a day that exists.
+pub(crate) fn windows(schema: &mut Schema) {
+    let fields = [
+        "[0-5]?[0-9]",
+        "[01]?[0-9]|2[0-3]",
+        "(0?[1-9]|[12][0-9]|3[01]|L)W?",
+        "0?[1-9]|1[0-2]|JAN|FEB|MAR|APR|MAY|JUN|JUL|AUG|SEP|OCT|NOV|DEC",
+        "(0?[0-7]|SUN|MON|TUE|WED|THU|FRI|SAT)L?",
+    ]
+    .map(|values| {
+        let item = format!("([*?]|{values})(/0?[1-9][0-9]*)?");
+        format!("{item}([-,]{item})*")
+    });
+    each(
+        schema,
+        &format!("x.schedule.matches('(?i)^(@.*|{})$')", fields.join(" +")),
+        "a schedule needs a minute (0-59), hour (0-23), day (1-31), month (1-12 or JAN-DEC) and weekday (0-7 or SUN-SAT)",
+    );
+    let short = "(0?[2469]|11|FEB|APR|JUN|SEP|NOV)";
+    each(
+        schema,
+        &format!(
+            "!x.schedule.matches('(?i) (30([-,]31)? +(0?2|FEB)|31 +{short}(,{short})*) +[*?]$')"
+        ),
+        "a window never opens: choose a day that its month has",
+    );
+}
+
 /// Labels, or a node selector.
 pub(crate) fn labels(schema: &mut Schema) {
     string_map(schema, MAX_PLACEMENT_TERMS, MAX_LABEL_VALUE);

@@ -189,11 +189,15 @@ fn report_held_upgrade(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
 }
 
 fn report_closed_window(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
-    if let Some(message) = window::message(context)
-        && let Ok(opening) = context.desired.calendar().opening(context.now)
-    {
+    let Some(message) = window::message(context) else {
+        return Flow::Next;
+    };
+    if let Ok(opening) = context.desired.calendar().opening(context.now) {
         plan.block(Reason::AwaitingWindow, message);
         plan.requeue_at(opening, "maintenance window");
+    } else {
+        // Unlike AwaitingWindow, this silences no alert.
+        plan.block(Reason::InvalidWindow, message);
     }
     Flow::Next
 }

@@ -21,7 +21,7 @@ pub struct Maintenance {
     pub latency_timeout_seconds: Option<i32>,
     /// When planned replacements of machines may start. Default: at any time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 16))]
+    #[schemars(length(max = 16), transform = crate::rules::windows)]
     pub windows: Vec<Window>,
     /// Time zone of `windows`, such as `Europe/Berlin`. Default: UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -43,11 +43,19 @@ pub fn preflight_error(
 
 /// Returns the first warning that does not block reconciliation.
 pub(crate) fn preflight_warning(desired: &Desired, observed: &Observed) -> Option<PreflightIssue> {
-    older_image(desired, observed)
+    invalid_window(desired)
+        .or_else(|| older_image(desired, observed))
         .or_else(|| root_disks::missing_gate(desired, observed))
         .or_else(|| root_disks::not_expanded(desired, observed))
         .or_else(|| untested_version(&desired.as_requested()))
         .or_else(|| untested_kubevirt(observed))
+}
+
+fn invalid_window(desired: &Desired) -> Option<PreflightIssue> {
+    desired.calendar().error().map(|error| PreflightIssue {
+        reason: Reason::InvalidWindow,
+        message: format!("{error}. Planned replacements wait until you correct it"),
+    })
 }
 
 fn untested_version(desired: &Desired) -> Option<PreflightIssue> {

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::labels::Role;
-use guestcluster_api::names;
+use guestcluster_api::{Reason, names};
 use k8s_openapi::jiff::SignedDuration;
 
 use super::machines::{MachineView, Phase};
@@ -20,6 +20,9 @@ use crate::model::version::minor_release;
 
 /// A renewal stops waiting when this, or a sixth of a shorter lifetime, remains.
 const RENEWAL_RESERVE: SignedDuration = SignedDuration::from_hours(60 * 24);
+
+/// The reasons of a wait for the window.
+pub(crate) const CLOSED: &[Reason] = &[Reason::AwaitingWindow, Reason::InvalidWindow];
 
 /// The effect of a closed window.
 #[derive(Default)]

@@ -330,7 +330,9 @@ fn revision(
 /// Returns an effective spec as JSON, if the planner can use it.
 fn encode(cluster: &GuestCluster, spec: &GuestClusterSpec) -> Result<String, String> {
     let alone = GuestCluster::new(&cluster.name_any(), spec.clone());
-    Desired::parse(&alone, &Settings::default()).map_err(|errors| errors.to_string())?;
+    let desired =
+        Desired::parse(&alone, &Settings::default()).map_err(|errors| errors.to_string())?;
+    desired.calendar().error().map_or(Ok(()), Err)?;
     within_size_limit(json!(spec).to_string())
 }
 

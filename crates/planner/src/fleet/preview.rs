@@ -283,7 +283,8 @@ fn notes(change: &Change<'_>, context: &Context<'_>) -> Vec<String> {
             desired
                 .calendar()
                 .wait(context.now)
-                .filter(|_| !context.outdated.is_empty()),
+                .filter(|_| !context.outdated.is_empty())
+                .or_else(|| desired.calendar().error()),
         )
         .chain(context.machines.values().filter_map(machine))
         .collect()

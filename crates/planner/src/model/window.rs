@@ -59,6 +59,11 @@ impl<'a> Calendar<'a> {
         .map_err(|error| format!("spec.maintenance.windows: {error}"))
     }
 
+    /// Returns what is wrong with the windows or their zone. They then count as closed.
+    pub(crate) fn error(self) -> Option<String> {
+        self.opening(Timestamp::UNIX_EPOCH).err()
+    }
+
     /// Describes the wait, unless replacements may start.
     pub(crate) fn wait(self, now: Timestamp) -> Option<String> {
         let note = match self.open_until.map(|text| text.parse::<Timestamp>()) {

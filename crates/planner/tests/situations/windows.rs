@@ -5,8 +5,7 @@
 use guestcluster_api::labels;
 use guestcluster_api::requests::Request;
 use guestcluster_api::spec::Image;
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::Settings;
+use guestcluster_planner::upkeep::rollout_progress;
 use guestcluster_testkit::build::ClusterBuilder;
 use guestcluster_testkit::{ReconcileFault, Step, World, cluster};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -15,6 +14,7 @@ use rstest::rstest;
 use serde_json::{from_value, json};
 
 use super::requests::{assert_says, instances, stopped};
+use super::spec::{assert_has, condition};
 use super::{settled, until};
 
 const SATURDAY: &str = "0 2 * * SAT";
@@ -74,16 +74,38 @@ fn first_opening_after_a_freeze(#[case] until: Timestamp, #[case] opening: &str)
 }
 
 #[rstest]
-#[case("0 0 30 2 *", "UTC", "it matches no date")]
-#[case("61 0 * * *", "UTC", "spec.maintenance.windows")]
+#[case("0 5-2 * * *", "UTC", "spec.maintenance.windows")]
 #[case(SATURDAY, "Europe/Atlantis", "spec.maintenance.timeZone")]
-fn window_that_never_opens_is_refused(
+fn invalid_window_holds_only_planned_replacements(
     #[case] schedule: &str,
     #[case] zone: &str,
     #[case] text: &str,
 ) {
-    let error = Desired::parse(&guest(schedule, zone).build(), &Settings::default()).unwrap_err();
-    assert!(error.to_string().contains(text), "{error}");
+    let mut world = outdated(guest(schedule, zone).workers("general", 4));
+    assert_has(&condition(&world.status(), "Accepted"), text);
+    assert_repairs_only(&mut world, "prod-general-4");
+    assert_has(
+        &condition(&world.status(), "UpToDate"),
+        "False InvalidWindow",
+    );
+    assert!(rollout_progress(world.cluster().unwrap()).is_some());
+}
+
+#[test]
+fn window_without_a_date_is_reported() {
+    assert_says(
+        &World::new(0, guest("0 0 31 2-2 *", "UTC").build()),
+        "it matches no date",
+    );
+}
+
+fn assert_repairs_only(world: &mut World, machine: &str) {
+    let before = instances(world);
+    world.step(Step::Freeze(
+        before.keys().position(|name| name == machine).unwrap(),
+    ));
+    until(world, |world| !world.has_node(machine));
+    assert_eq!(stopped(world, &before), [machine]);
 }
 
 #[test]

@@ -137,7 +137,10 @@ const fn is_warning(type_: ConditionType, reason: Reason) -> bool {
         (type_, reason),
         (
             ConditionType::Accepted,
-            Reason::KubeVirtUntested | Reason::VersionUntested | Reason::ImageVersionMismatch
+            Reason::KubeVirtUntested
+                | Reason::VersionUntested
+                | Reason::InvalidWindow
+                | Reason::ImageVersionMismatch
         ) | (ConditionType::AddonsReady, Reason::AddonFailed)
             | (
                 ConditionType::NetworkPoliciesEnforced,

@@ -12,9 +12,6 @@ use guestcluster_api::{GuestCluster, GuestClusterSpec, labels};
 use guestcluster_bootstrap::{is_domain, node_label, validate_arg};
 use guestcluster_capacity::Quantity;
 use guestcluster_pki::Certificate;
-use k8s_openapi::jiff::Timestamp;
-
-use crate::model::window::Calendar;
 
 /// Kubernetes' limit on Nodes. Admission allows fewer, but stored specs keep working up to here.
 const MAX_STORED_WORKERS: i64 = 5000;
@@ -22,7 +19,6 @@ const MAX_STORED_WORKERS: i64 = 5000;
 pub(super) fn check_cluster(cluster: &GuestCluster, errors: &mut Vec<String>) {
     if cluster.has_effective_spec() {
         check(&cluster.spec, errors);
-        errors.extend(Calendar::of(cluster).opening(Timestamp::UNIX_EPOCH).err());
     } else {
         errors.push(
             "spec.classRef: the guest has no effective spec until the operator has accepted it"

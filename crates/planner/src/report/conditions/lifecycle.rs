@@ -5,7 +5,7 @@ use guestcluster_api::Reason;
 use super::creation_blocker;
 use crate::facts::machines::{MachineView, Phase};
 use crate::facts::verdict::{Facts, Verdict, blocked_by, no, unknown, yes};
-use crate::facts::{Context, restore};
+use crate::facts::{Context, restore, window};
 use crate::features::baking::condition as baking;
 use crate::lifecycle::kubeadm::outdated_addons;
 use crate::manifests;
@@ -37,7 +37,7 @@ pub(super) fn change_in_progress(facts: &Facts<'_>) -> Option<Verdict> {
     }
     let Some((machine, reason)) = facts.plan.departures.iter().flatten().next() else {
         let (_, reason, message) = baking::refresh(facts)
-            .filter(|_| blocked_by(facts, &[Reason::AwaitingWindow]).is_none())
+            .filter(|_| blocked_by(facts, window::CLOSED).is_none())
             .filter(|_| !facts.desired.paused && !facts.desired.identity.deleting)?;
         return Some(yes(reason, message));
     };
@@ -65,7 +65,7 @@ fn with_blocker(facts: &Facts<'_>, (status, reason, message): Verdict) -> Verdic
         .or_else(starting)
         .or_else(|| {
             Some(
-                blocked_by(facts, &[Reason::AwaitingWindow])
+                blocked_by(facts, window::CLOSED)
                     .or_else(|| baking::refresh(facts))
                     .filter(|_| reason == Reason::Outdated)?
                     .2,
@@ -85,7 +85,7 @@ pub(super) fn up_to_date(facts: &Facts<'_>) -> Verdict {
     if let Some(verdict) = blocked_by(facts, &[Reason::VersionSkew, Reason::Outdated]) {
         return with_blocker(facts, verdict);
     }
-    if let Some(verdict) = blocked_by(facts, &[Reason::AwaitingWindow]) {
+    if let Some(verdict) = blocked_by(facts, window::CLOSED) {
         return verdict;
     }
     let mut actions = facts.plan.actions.iter();

@@ -6,6 +6,7 @@ use guestcluster_api::{ConditionType, Reason};
 
 use super::lifecycle;
 use crate::facts::verdict::{Facts, Status, Verdict, blocked_by, no, yes};
+use crate::facts::window;
 use crate::features::restore;
 use crate::model::action::Blocker;
 
@@ -103,7 +104,7 @@ pub(super) fn reconciling(facts: &Facts<'_>, ready: &Verdict, stalled: &Verdict)
                 let message = format!("Deleting the remaining objects of {}", machine.name);
                 yes(Reason::Provisioning, message)
             }
-            None => blocked_by(facts, &[Reason::AwaitingWindow])
+            None => blocked_by(facts, window::CLOSED)
                 .unwrap_or_else(|| no(Reason::Settled, "The cluster matches its spec")),
         };
     }
