@@ -117,6 +117,9 @@ pub struct GuestClusterStatus {
     /// The baked image that the guest moves to, once every pool can clone it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_node_image: Option<Box<NodeImageStatus>>,
+    /// The version and named images of new machines, as JSON, if the guest has a window or a freeze.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pinned_release: Option<String>,
     /// When the oldest baked image that a machine runs was made.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_image_time: Option<Time>,

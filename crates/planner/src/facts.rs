@@ -27,6 +27,7 @@ pub(crate) mod priority;
 pub(crate) mod probes;
 pub(crate) mod quorum;
 pub(crate) mod quota;
+pub(crate) mod release;
 pub(crate) mod removal;
 pub(crate) mod restore;
 pub(crate) mod rollout;
@@ -103,7 +104,7 @@ impl<'a> Context<'a> {
             initialised: initialised(previous, &machines),
             signals: mode::signals(desired, observed, previous, &machines),
             endpoint: endpoint::in_use(desired, observed, previous, &machines),
-            preflight_error: preflight::preflight_error(desired, observed, previous),
+            preflight_error: preflight::error_in_force(desired, observed, previous),
             template_hashes: by_pool(desired, |pool| {
                 Some(manifests::template_hashes(desired, pool))
             }),

@@ -4,6 +4,7 @@ use guestcluster_api::operations::{Activity, Mode};
 use guestcluster_api::{GuestClusterStatus, Reason};
 use k8s_openapi::jiff::Timestamp;
 
+use crate::facts::preflight::version_skew;
 use crate::facts::{Context, window};
 use crate::features::{
     addons, autoscaling, backup, baking, credentials, drift, etcd, hibernation, isolation,
@@ -181,6 +182,9 @@ fn finalizer(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
 
 /// A delete-first rollout plans no machine, so `provision` would not report this.
 fn report_held_upgrade(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    if let Some(skew) = version_skew(context.desired, context.observed, context.previous) {
+        plan.block_on_user(skew.reason, skew.message);
+    }
     let mut blockers = context.creation_blockers.values();
     if let Some(blocker) = blockers.find(|blocker| blocker.reason == Reason::VersionSkew) {
         plan.block_once(blocker.clone());

@@ -17,7 +17,7 @@ use crate::facts::kept_address;
 use crate::facts::machines::{MachineView, Phase, machines};
 use crate::facts::ordinals::Ordinals;
 use crate::facts::verdict::Facts;
-use crate::facts::{drain_timeout, endpoint, initialised, mode, newer_settings};
+use crate::facts::{drain_timeout, endpoint, initialised, mode, newer_settings, release};
 use crate::features::{addons, autoscaling, baking, credentials, drift, hibernation, mtu, restore};
 use crate::lifecycle::disruption::{REMEDIATION_RESET_AFTER, remediations};
 use crate::lifecycle::{operator_change, record};
@@ -67,6 +67,7 @@ pub fn status(
         addons: addons::statuses(desired, observed, previous),
         node_images,
         next_node_image,
+        pinned_release: release::status(desired, observed, previous, facts.mode, now),
         node_image_time: baking::choice::oldest_in_use(observed).map(Time),
         enforced: drift::enforced(observed, previous),
         template_aliases: manifests::template_aliases(desired, observed),

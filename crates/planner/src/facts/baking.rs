@@ -51,13 +51,17 @@ pub(super) fn edited_own_image(
         .vms
         .values()
         .filter(|vm| vm.meta.pool.as_ref() == Some(&pool.name));
-    vms.flat_map(|vm| &vm.template_hash)
-        .find(|hash| !current.contains(*hash))?;
+    let is_edited = match &desired.source.pinned {
+        Some(old) => !old.pools.values().any(|image| *image == pool.image),
+        None => vms
+            .flat_map(|vm| &vm.template_hash)
+            .any(|hash| !current.contains(hash)),
+    };
     let message = format!(
         "Pool {} has its own image, and its edit waits for the upgrade to {version}",
         pool.name
     );
-    Some(Blocker::wait(Reason::ImagePending, message))
+    is_edited.then(|| Blocker::wait(Reason::ImagePending, message))
 }
 
 /// Returns whether the disk waits for a source that is gone, and that the guest has left.

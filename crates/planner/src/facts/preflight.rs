@@ -32,9 +32,28 @@ pub fn preflight_error(
     observed: &Observed,
     status: &GuestClusterStatus,
 ) -> Option<PreflightIssue> {
+    first_error(desired, observed, version_skew(desired, observed, status))
+}
+
+/// Like [`preflight_error`], but a version that is not in force yet holds up no repair.
+pub(super) fn error_in_force(
+    desired: &Desired,
+    observed: &Observed,
+    status: &GuestClusterStatus,
+) -> Option<PreflightIssue> {
+    let skew = skew_of(&desired.version, observed, status)
+        .and_then(|_| version_skew(desired, observed, status));
+    first_error(desired, observed, skew)
+}
+
+fn first_error(
+    desired: &Desired,
+    observed: &Observed,
+    skew: Option<PreflightIssue>,
+) -> Option<PreflightIssue> {
     namespace(desired, observed)
         .or_else(|| kubevirt(observed))
-        .or_else(|| version_skew(desired, observed, status))
+        .or(skew)
         .or_else(|| cidr_overlap(desired, observed))
         .or_else(|| overlay_port(desired))
         .or_else(|| storage_classes(desired, observed))
@@ -125,7 +144,7 @@ pub fn cdi_ignores_checksums(release: &str) -> bool {
 }
 
 /// The operator may clone any PVC, so it must check on the tenant's behalf.
-fn image_namespace(desired: &Desired, observed: &Observed) -> Option<PreflightIssue> {
+pub(crate) fn image_namespace(desired: &Desired, observed: &Observed) -> Option<PreflightIssue> {
     let namespace = Vec::from_iter(desired.shared_image_namespaces()).join(" ");
     (!namespace.is_empty() && !observed.infra.image_namespace_shared).then(|| PreflightIssue {
         reason: Reason::ImageNotShared,
@@ -158,14 +177,30 @@ pub(crate) fn version_skew(
     observed: &Observed,
     status: &GuestClusterStatus,
 ) -> Option<PreflightIssue> {
+    skew_of(desired.requested_version(), observed, status)
+}
+
+/// Returns the lowest and the highest version in the control plane.
+pub(crate) fn running_versions(
+    observed: &Observed,
+    status: &GuestClusterStatus,
+) -> Option<(semver::Version, semver::Version)> {
     let machines = status.control_plane.machines.iter();
     let versions = machines.filter_map(|m| m.version.as_deref());
     // An API server is newer than its kubelet if only `spec.version` was raised.
     let joined = observed.secrets.values().filter(|secret| secret.scrubbed);
     let api_servers = joined.filter_map(|secret| secret.version.as_deref());
     let parsed = versions.chain(api_servers).filter_map(parse_version);
-    let (highest, lowest) = (parsed.clone().max()?, parsed.min()?);
-    let target = parse_version(desired.requested_version())?;
+    parsed.clone().min().zip(parsed.max())
+}
+
+fn skew_of(
+    target: &str,
+    observed: &Observed,
+    status: &GuestClusterStatus,
+) -> Option<PreflightIssue> {
+    let (lowest, highest) = running_versions(observed, status)?;
+    let target = parse_version(target)?;
     let message = if target < highest {
         format!(
             "spec.version v{target} is older than the control plane (v{highest}), and downgrades \

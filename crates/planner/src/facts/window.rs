@@ -67,7 +67,7 @@ pub(super) fn defer(context: &mut Context<'_>) {
 /// Describes what waits, and until when.
 pub(crate) fn message(context: &Context<'_>) -> Option<String> {
     let (desired, machines) = (context.desired, &context.deferred.machines);
-    let what = if desired.source.next_node_image.is_some() && desired.defers_upgrade(context.now) {
+    let what = if desired.defers_upgrade(context.now) && desired.with_next_image().is_some() {
         format!("The upgrade to {} waits", desired.requested_version())
     } else {
         let cause = machines.values().next()?.description();
@@ -134,8 +134,8 @@ fn needs_repair(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
         && removal::of_machine(context, machine, DisruptionReason::Unhealthy).is_ok()
 }
 
-/// No worker of the new version can join an older control plane. A repair therefore starts its
-/// upgrade, and a missing worker continues it.
+/// No worker of the new version can join an older control plane. If the old images are not
+/// in force, a repair therefore starts its upgrade, and a missing worker continues it.
 fn workers_need_upgrade(context: &Context<'_>) -> bool {
     let has_begun = || {
         let mut machines = context

@@ -18,7 +18,7 @@ use crate::model::observed::Disk;
 
 const CLONE_TYPE: &str = "cdi.kubevirt.io/cloneType";
 
-/// Imports the golden images of the spec, and those of the next baked image.
+/// Imports the golden images of the spec, and those of the next image.
 pub(crate) fn import_images(context: &Context<'_>, plan: &mut PlanBuilder) {
     let (observed, next) = (context.observed, context.desired.with_next_image());
     let mut seen = BTreeSet::new();

@@ -3,6 +3,7 @@
 mod in_force;
 mod pool;
 mod read_only;
+mod release;
 mod requests;
 mod reservations;
 mod validation;
@@ -32,6 +33,7 @@ pub(crate) use in_force::was_in_force;
 pub use in_force::{Source, put_in_force};
 pub use pool::{NodeSettings, Pool, placement_requirements};
 pub use read_only::InForce;
+pub(crate) use release::Release;
 
 /// Settings of the operator that a plan depends on.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -305,7 +307,10 @@ impl Desired {
         };
         // An invalid spec must not block deletion.
         let is_invalid = !errors.is_empty() && !desired.identity.deleting;
-        (desired, is_invalid.then_some(SpecErrors(errors)))
+        (
+            desired.pinned(cluster),
+            is_invalid.then_some(SpecErrors(errors)),
+        )
     }
 
     /// Returns whether the GuestCluster is terminating, and no protection blocks that.
@@ -328,7 +333,14 @@ impl Desired {
     pub fn shared_image_namespaces(&self) -> BTreeSet<&str> {
         let own = &*self.identity.namespace;
         let images = self.pools.iter().map(|pool| self.image_of(pool));
+        // Those of an upgrade are imported while it waits.
+        let next = self
+            .source
+            .pinned
+            .iter()
+            .flat_map(|_| self.source.spec.images());
         images
+            .chain(next)
             .map(|image| {
                 (
                     image.namespace().unwrap_or(own),

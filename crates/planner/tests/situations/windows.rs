@@ -2,9 +2,12 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use guestcluster_api::labels;
+use std::collections::BTreeSet;
+
 use guestcluster_api::requests::Request;
 use guestcluster_api::spec::Image;
+use guestcluster_api::{GuestClusterSpec, labels};
+use guestcluster_planner::observed::Disk;
 use guestcluster_planner::upkeep::rollout_progress;
 use guestcluster_testkit::build::ClusterBuilder;
 use guestcluster_testkit::{ReconcileFault, Step, World, cluster};
@@ -169,24 +172,127 @@ fn removal_of_the_identity_provider_does_not_wait() {
     assert!(world.awaits_window() && !world.status().access.unwrap().provider);
 }
 
-#[rstest]
-#[case::baked_image(true, &["prod-general-4"])]
-#[case::named_image(false, &["prod-cp-1", "prod-general-4"])]
-fn worker_is_repaired_while_an_upgrade_waits(#[case] is_baked: bool, #[case] replaced: &[&str]) {
-    let mut cluster = weekly().build();
-    if is_baked {
-        cluster.spec.image = Image::default();
-    }
-    let mut world = settled(cluster);
-    let before = instances(&world);
-    world.step(Step::Upgrade(4));
+/// Sets the version, and says whether the guest and its pool name an image.
+fn set_release(spec: &mut GuestClusterSpec, version: &str, named: (bool, bool)) {
+    let image = |name| Image {
+        registry: Some(format!("registry.example/{name}:{version}")),
+        ..Image::default()
+    };
+    version.clone_into(&mut spec.version);
+    spec.image = if named.0 {
+        image("node")
+    } else {
+        Image::default()
+    };
+    spec.workers[0].image = named.1.then(|| image("gpu"));
+}
+
+fn awaiting(cluster: ClusterBuilder, version: &str, named: (bool, bool)) -> World {
+    let mut world = settled(
+        cluster
+            .with(|spec| set_release(spec, "v1.36.3", named))
+            .build(),
+    );
+    world.edit(|cluster| set_release(&mut cluster.spec, version, named));
     until(&mut world, World::awaits_window);
-    world.step(Step::Freeze(usize::MAX));
-    until(&mut world, |world| !world.has_node("prod-general-4"));
-    assert_eq!(stopped(&mut world, &before), replaced);
+    world
+}
+
+fn templates(world: &World) -> BTreeSet<String> {
+    world
+        .observe()
+        .vms
+        .into_values()
+        .filter_map(|vm| vm.template_hash)
+        .collect()
+}
+
+#[rstest]
+#[case::baked_image((false, false), 1, "prod-general-4")]
+#[case::named_image((true, false), 1, "prod-general-4")]
+#[case::image_of_a_pool((false, true), 1, "prod-general-4")]
+#[case::control_plane((true, true), 3, "prod-cp-2")]
+fn repair_starts_no_upgrade(
+    #[case] named: (bool, bool),
+    #[case] members: i32,
+    #[case] machine: &str,
+) {
+    let mut world = awaiting(weekly().control_plane(members), "v1.36.4", named);
+    let old = templates(&world);
+    world.step(Step::LoseStatus);
+    until(&mut world, World::awaits_window);
+    assert_repairs_only(&mut world, machine);
+    assert_eq!(templates(&world), old);
     skip_to(&mut world, OPENING);
     until(&mut world, World::is_up_to_date);
     assert_eq!(world.status().version.unwrap(), "v1.36.4");
+    assert!(templates(&world).is_disjoint(&old));
+}
+
+#[test]
+fn repair_does_not_wait_if_the_old_image_is_unknown() {
+    let mut world = settled(cluster("prod").workers("general", 1).build());
+    let before = instances(&world);
+    for step in [
+        Step::CloseWindow(true),
+        Step::Upgrade(4),
+        Step::Freeze(usize::MAX),
+    ] {
+        world.step(step);
+    }
+    until(&mut world, |world| !world.has_node("prod-general-1"));
+    assert_eq!(stopped(&mut world, &before).len(), 2);
+}
+
+#[test]
+fn old_image_that_cannot_be_imported_is_given_up() {
+    let world = awaiting(weekly(), "v1.36.4", (true, false));
+    let mut observed = world.observe();
+    assert_has(&world.dry_run().1.pinned_release.unwrap(), "v1.36.3");
+    for image in observed
+        .disks
+        .values_mut()
+        .filter(|disk| disk.meta.machine.is_none())
+    {
+        *image = Disk {
+            is_failing: true,
+            first_failure: Some(Timestamp::UNIX_EPOCH),
+            ..Disk::default()
+        };
+    }
+    assert_has(
+        &world.dry_run_with(&observed).1.pinned_release.unwrap(),
+        "v1.36.4",
+    );
+}
+
+#[test]
+fn waiting_upgrade_imports_no_image_that_is_not_shared() {
+    let mut world = awaiting(weekly(), "v1.36.4", (true, false));
+    world.infra_mut().image_namespace_shared = false;
+    let image = json!({ "pvc": { "namespace": "other", "name": "disk" } });
+    world.edit(|cluster| cluster.spec.image = from_value(image).unwrap());
+    assert_eq!(world.dry_run().0.actions, []);
+    assert_says(&world, "does not share its images");
+}
+
+#[rstest]
+fn skipped_minor_holds_no_repair(#[values((false, false), (true, false))] named: (bool, bool)) {
+    let mut world = awaiting(weekly(), "v1.37.1", named);
+    let old = templates(&world);
+    world.edit(|cluster| set_release(&mut cluster.spec, "v1.38.0", named));
+    skip_to(&mut world, OPENING);
+    world.step(Step::Freeze(usize::MAX));
+    until(&mut world, |world| world.has_node("prod-general-5"));
+    assert_eq!(templates(&world), old);
+    assert_has(
+        &condition(&world.status(), "Stalled"),
+        "upgrade to v1.37 first",
+    );
+    world.edit(|cluster| set_release(&mut cluster.spec, "v1.37.1", named));
+    until(&mut world, |world| {
+        world.status().version.unwrap() == "v1.37.1"
+    });
 }
 
 #[test]
@@ -212,6 +318,7 @@ fn backup_before_an_upgrade_is_taken_in_the_window() {
             .all(|c| c.reason != "AwaitingBackup")
     );
     skip_to(&mut world, OPENING);
+    world.reconcile(ReconcileFault::None);
     assert_says(&world, "waiting for a backup");
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use guestcluster_api::labels;
 use guestcluster_planner::action::{Kind, Object, UserData, VersionedRef};
+use guestcluster_planner::desired::{Desired, Settings};
 use guestcluster_planner::networks::NicRecord;
 use guestcluster_planner::observed::{
     Disk, Meta, MigrationPolicy, NetworkPolicy, Secret, Service, Slice, Vm, Vmi,
@@ -248,7 +249,23 @@ impl World {
         let known = || self.images.get(meta.machine.as_ref()?).cloned();
         let known = known().filter(|_| object.body["spec"]["source"]["blank"].is_object());
         let version = self.clone_image(object).or(known);
-        let version = version.or_else(|| self.in_force().map(|c| c.spec.version.clone()));
+        // A named image contains the version that it was named with.
+        let version = version.or_else(|| {
+            let cluster = self.in_force()?;
+            Some(
+                if cluster
+                    .status
+                    .iter()
+                    .any(|own| own.pinned_release.is_some())
+                {
+                    Desired::parse_partial(&cluster, &Settings::default())
+                        .0
+                        .version
+                } else {
+                    cluster.spec.version.clone()
+                },
+            )
+        });
         self.images.extend(meta.machine.clone().zip(version));
         let node_image = text(&object.body["metadata"]["labels"][labels::NODE_IMAGE]);
         let disk = Disk {

@@ -6,6 +6,7 @@ use k8s_openapi::jiff::Timestamp;
 
 use crate::facts::baking::progress;
 use crate::facts::images::Images;
+use crate::facts::preflight::version_skew;
 use crate::model::baking::{baked_at, before_upgrade, fits_all, is_restoring, predates};
 use crate::model::desired::{Desired, Pool};
 use crate::model::observed::Observed;
@@ -114,7 +115,8 @@ impl<'a> Chooser<'a> {
             && !predates(&current.name, self.desired.rollout_after, self.now)
             && !self.serves(current).contains(&false);
         let is_deferred = current.version != *version
-            && self.desired.defers_upgrade(self.now)
+            && (self.desired.defers_upgrade(self.now)
+                || version_skew(self.desired, self.observed, self.previous).is_some())
             && !is_restoring(&self.desired.source.spec, self.previous);
         match self
             .best(version, false)

@@ -41,6 +41,8 @@ pub(super) struct Inherited {
     template_aliases: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     node_images: Vec<NodeImageStatus>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pinned_release: Option<String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     default_images: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -93,6 +95,7 @@ impl Inherited {
                 .collect(),
             template_aliases: status.template_aliases.clone(),
             node_images: status.node_images.clone(),
+            pinned_release: status.pinned_release.clone(),
             default_images: status.default_images.clone(),
             newer_settings: newer_settings::to_record(context),
             address_change: status.address_change.clone(),
@@ -144,6 +147,7 @@ impl Inherited {
             status.access.get_or_insert_default().provider = true;
         }
         status.node_images = self.node_images;
+        status.pinned_release = self.pinned_release;
         status.default_images = self.default_images;
         status.newer_settings = self.newer_settings;
         status.address_change = self.address_change;

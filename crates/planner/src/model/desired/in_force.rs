@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::pool::Pool;
 use super::requests::Requests;
-use super::{Desired, Settings, SpecErrors};
+use super::{Desired, Release, Settings, SpecErrors};
 use crate::model::newer_settings::Usage;
 use crate::model::{access, baking, digest};
 
@@ -80,6 +80,8 @@ pub struct Source {
     pub(crate) node_image: Option<NodeImageStatus>,
     /// The one whose golden images are prepared.
     pub(crate) next_node_image: Option<Box<NodeImageStatus>>,
+    /// The version and named images in force, while those of `spec` wait.
+    pub(crate) pinned: Option<Box<Release>>,
     /// The image refresh of its class, and the tenant's `rolloutAfter` that it may have replaced.
     refresh: Option<(Timestamp, Option<Timestamp>)>,
     /// `spec` is the one from before a held edit.
@@ -125,6 +127,7 @@ impl Source {
                 .filter(|next| {
                     cluster.spec.image.is_baked() && next.version == cluster.spec.version
                 }),
+            pinned: None,
             refresh: cluster.class().and_then(|class| {
                 let own = cluster.requested_spec().rollout_after.as_ref();
                 Some((class.images_after.as_ref()?.0, own.map(|time| time.0)))
@@ -151,10 +154,11 @@ impl Desired {
         }
     }
 
-    /// Returns `spec.version` while it waits for its image. [`Self::version`] is the old one meanwhile.
+    /// Returns `spec.version` while it waits for its image or window. [`Self::version`] is the old one meanwhile.
     pub(crate) fn awaited_version(&self) -> Option<&String> {
         let requested = &self.source.spec.version;
-        (self.source.node_image.as_ref()?.version != *requested).then_some(requested)
+        (self.source.pinned.is_some() || self.source.node_image.as_ref()?.version != *requested)
+            .then_some(requested)
     }
 
     /// Returns `spec.version`, even while it waits for its image.
@@ -167,6 +171,7 @@ impl Desired {
         let mut desired = Cow::Borrowed(self);
         if let Some(version) = self.awaited_version() {
             let desired = desired.to_mut();
+            desired.unpin();
             (desired.version, desired.source.node_image) = (version.clone(), None);
         }
         desired
@@ -177,14 +182,20 @@ impl Desired {
         let mut desired = Cow::Borrowed(self);
         if self.source.node_image.as_ref() != Some(image) {
             let desired = desired.to_mut();
+            if image.version != desired.version {
+                desired.unpin();
+            }
             (desired.version, desired.source.node_image) =
                 (image.version.clone(), Some(image.clone()));
         }
         desired
     }
 
-    /// Assumes that the guest has moved to its next baked image.
+    /// Assumes that the guest has moved to its next image.
     pub(crate) fn with_next_image(&self) -> Option<Cow<'_, Self>> {
+        if self.source.pinned.is_some() && !self.image.is_baked() {
+            return Some(self.as_requested());
+        }
         let next = self.source.next_node_image.as_deref()?;
         (self.source.node_image.as_ref() != Some(next)).then(|| self.with_image(next))
     }

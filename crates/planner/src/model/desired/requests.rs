@@ -47,11 +47,11 @@ impl Desired {
         }
     }
 
-    /// Returns whether the guest stays on the baked image of its old version, so that it can be
-    /// repaired and scaled until its window opens. A pool's own image has no earlier value to stay on.
+    /// Returns whether the guest stays on the images of its old version, so that it can be
+    /// repaired and scaled until its window opens. A pool's own image has an earlier value only if pinned.
     pub(crate) fn defers_upgrade(&self, now: k8s_openapi::jiff::Timestamp) -> bool {
         self.awaited_version().is_some()
-            && self.pools.iter().all(|pool| pool.image.is_none())
+            && (self.source.pinned.is_some() || self.pools.iter().all(|pool| pool.image.is_none()))
             && self.calendar().wait(now).is_some()
     }
 }
