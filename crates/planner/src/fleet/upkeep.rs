@@ -87,9 +87,18 @@ pub fn rollout_progress(guest: &GuestCluster) -> Option<u32> {
 
 /// Returns the machines that are being removed, or evicted from their hosts.
 pub fn draining(guest: &GuestCluster) -> impl Iterator<Item = &str> {
+    // An unmanaged machine has a blocked eviction even if nobody drains its host.
+    let mut conditions = guest.status.iter().flat_map(|status| &status.conditions);
+    let lacks_host = conditions.any(|c| c.reason == Reason::NoOtherHost.as_str());
     let machines = guest.status.iter().flat_map(recorded);
     machines
-        .filter(|machine| machine.leaving.is_some() || machine.eviction.is_some())
+        .filter(move |machine| {
+            machine.leaving.is_some()
+                || machine
+                    .eviction
+                    .iter()
+                    .any(|own| !own.blocked || lacks_host)
+        })
         .map(|machine| &*machine.name)
 }
 

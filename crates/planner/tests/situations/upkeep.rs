@@ -133,3 +133,27 @@ fn reports_an_old_copy_of_a_secret() {
         assert_eq!((says, plan.actions), (is_old, vec![]));
     }
 }
+
+#[test]
+fn blocked_eviction_counts_only_during_a_drain() {
+    let mut world = guest();
+    let (mut observed, mut unmanaged) = (world.observe(), world.cluster().unwrap().clone());
+    observed.vms.get_mut("prod-cp-1").unwrap().unmanaged = true;
+    unmanaged.status = Some(world.dry_run_with(&observed).1);
+    assert_eq!(draining(&unmanaged).count(), 0);
+    for host in &mut world.infra_mut().hosts {
+        host.unschedulable = true;
+    }
+    let host = observed.instances["prod-cp-1"].host.as_ref().unwrap();
+    world.start_maintenance(
+        host,
+        guestcluster_api::host_maintenance::CapacityPolicy::Warn,
+    );
+    until(&mut world, |world| {
+        world.status().control_plane.machines[0]
+            .eviction
+            .iter()
+            .any(|own| own.blocked)
+    });
+    assert!(draining(world.cluster().unwrap()).eq(["prod-cp-1"]));
+}
