@@ -173,3 +173,6 @@ fn in_mode(context: &Context<'_>, activity: Activity) -> Result<(), &'static str
 fn require(holds: bool, otherwise: &'static str) -> Result<(), &'static str> {
     holds.then_some(()).ok_or(otherwise)
 }
+
+#[cfg(test)]
+mod tests;
