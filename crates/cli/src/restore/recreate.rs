@@ -7,10 +7,12 @@ use anyhow::{Context as _, ensure};
 use guestcluster_api::backup::IDENTITY_KEY;
 use guestcluster_api::labels;
 use guestcluster_api::restore::RestoreRequest;
+use guestcluster_api::updates::immutable_values;
 use guestcluster_api::{GuestCluster, GuestClusterClass, GuestClusterSpec};
 use guestcluster_backup::Keys;
 use guestcluster_backup::archive::{Header, read_header};
 use guestcluster_backup::restore::{last_ordinals, saved_cluster};
+use guestcluster_planner::class::merge;
 use guestcluster_planner::credentials::group_bindings;
 use guestcluster_planner::decide::minor_release;
 use guestcluster_planner::desired::InForce;
@@ -49,6 +51,9 @@ impl Command<'_> {
             .patch(name, &params, &Patch::Apply(&manifest))
             .await;
         checked.context("the GuestCluster would be rejected")?;
+        if let Some(class) = self.class(&manifest["spec"]).await {
+            check_class(&saved_cluster(&header)?.spec, &manifest, &class)?;
+        }
         let warning = format!("{}\n{}", source.summary, self.warning(&manifest).await);
         if self.confirm(&warning, &manifest)? {
             self.create_dependencies(&header).await?;
@@ -62,19 +67,19 @@ impl Command<'_> {
 
     pub(super) async fn warning(&self, manifest: &Value) -> String {
         let spec = &manifest["spec"];
+        let template = self.class(spec).await.map(|own| json!(own.spec.template));
         format!(
             "The guest is recreated on new machines. Data on its old disks and volumes is not \
              restored.\nThe guest gets a new kubeconfig, so fetch it again afterwards.\n\
              The original must not be running anywhere: both would accept the same \
              credentials and run the same jobs.\n{}",
-            access::of_recreation(spec, self.class_template(spec).await.as_ref())
+            access::of_recreation(spec, template.as_ref())
         )
     }
 
-    async fn class_template(&self, spec: &Value) -> Option<Value> {
+    async fn class(&self, spec: &Value) -> Option<GuestClusterClass> {
         let classes = Api::<GuestClusterClass>::all(self.client.clone());
-        let class = classes.get(spec["classRef"]["name"].as_str()?).await.ok()?;
-        Some(json!(class.spec.template))
+        classes.get(spec["classRef"]["name"].as_str()?).await.ok()
     }
 
     async fn header(&self, source: &Source) -> anyhow::Result<Header> {
@@ -142,6 +147,45 @@ impl Command<'_> {
         }
         Ok(())
     }
+}
+
+/// The restore would find this only once the guest exists, when the fields are immutable.
+pub(super) fn check_class(
+    saved: &GuestClusterSpec,
+    manifest: &Value,
+    class: &GuestClusterClass,
+) -> anyhow::Result<()> {
+    // The operator reports a violation of the class, which an edit can correct.
+    let Ok(merged) = merge(
+        &serde_json::from_value(manifest["spec"].clone())?,
+        &class.spec,
+    ) else {
+        return Ok(());
+    };
+    let [old, new] = [saved, &merged.spec].map(|spec| immutable_values(spec, ""));
+    let needed: Vec<_> = [
+        "network.podCIDR",
+        "network.serviceCIDR",
+        "network.dnsDomain",
+    ]
+    .into_iter()
+    .chain(
+        saved
+            .encrypts_at_rest()
+            .then_some("controlPlane.encryptionAtRest"),
+    )
+    .filter(|path| old[path] != new[path])
+    .map(|path| format!("spec.{path}: {}", old[path]))
+    .collect();
+    ensure!(
+        needed.is_empty(),
+        "the backup needs {}, which class {} no longer sets. Nothing was created. With --patch, set \
+         these fields if the class allows it, or set spec.classRef.name to a class that has them, or \
+         set spec.classRef to null and use a namespace without classes",
+        needed.join(", "),
+        class.name_any()
+    );
+    Ok(())
 }
 
 pub(super) fn manifest(

@@ -248,3 +248,23 @@ fn revert_lists_only_the_access_that_returns() {
         "\nThis access returns:\n  group \"ops\" as \"cluster-admin\""
     );
 }
+
+#[test]
+fn recreation_is_refused_if_the_class_no_longer_fits_the_data() {
+    let check = |saved: &Value, template: &Value| {
+        let spec = json!({ "revision": "2", "defaultVersion": "v1.36.3", "versions": [{ "version": "v1.36.3" }], "template": template });
+        recreate::check_class(
+            &serde_json::from_value(saved.clone()).unwrap(),
+            &json!({ "spec": { "classRef": { "name": "standard" } } }),
+            &serde_json::from_value(json!({ "metadata": {}, "spec": spec })).unwrap(),
+        )
+    };
+    let (plain, hardened) = (json!({}), json!({ "security": { "hardened": true } }));
+    let moved = json!({ "network": { "podCIDR": "10.9.0.0/16" } });
+    check(&plain, &hardened).unwrap();
+    for (saved, needed) in [(hardened, "encryptionAtRest: true"), (moved, "10.9.0.0/16")] {
+        check(&saved, &saved).unwrap();
+        let error = check(&saved, &plain).unwrap_err().to_string();
+        assert!(error.contains(needed), "{error}");
+    }
+}
