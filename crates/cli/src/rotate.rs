@@ -1,5 +1,7 @@
 //! `kubectl guestcluster rotate`: requests the next step of a rotation, and shows its progress.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use guestcluster_api::operations::Activity;
@@ -9,7 +11,9 @@ use serde_json::json;
 
 use crate::adopt::execute::prompt;
 use crate::connection::Connection;
-use crate::follow::{Target, condition};
+use crate::follow::{Guest, Target, condition};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 const TRUST: &str =
     "Step 1 of 3, Trust: the guest also accepts new CAs and keys. The control plane is replaced.";
@@ -46,7 +50,7 @@ pub struct Options {
 }
 
 pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
-    let guest = options.target.open(connection).await?;
+    let guest = open(connection, options).await?;
     if let Some((rotation, text)) = next(&guest.cluster, options.cancel)? {
         let spec = json!({ "credentials": { "rotation": rotation } });
         if options.dry_run {
@@ -73,6 +77,40 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
         .await
 }
 
+/// Returns the guest once its status shows whether a step is in progress.
+async fn open(connection: &Connection, options: &Options) -> Result<Guest> {
+    let mut shown = String::new();
+    loop {
+        let guest = options.target.open(connection).await?;
+        if options.cancel {
+            return Ok(guest);
+        }
+        crate::guests::ensure_runs(&guest.cluster, Activity::Rotation)?;
+        let Some(cause) = unknown_because(&guest.cluster) else {
+            return Ok(guest);
+        };
+        if cause != shown {
+            eprintln!("Before the next step: {cause}");
+            cause.clone_into(&mut shown);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// An unobserved edit or a revocation hides the state of the rotation.
+fn unknown_because(cluster: &GuestCluster) -> Option<&str> {
+    let status = cluster.status.as_ref()?;
+    // A guest without keys gets an error instead.
+    status.credentials.as_ref()?;
+    if status.observed_generation != cluster.metadata.generation {
+        return Some("Waiting for the operator");
+    }
+    let own = [Reason::Rotating, Reason::AwaitingRotationStep].map(Reason::as_str);
+    condition(cluster, ConditionType::CredentialsUpToDate)
+        .filter(|c| c.status != "True" && !own.contains(&&*c.reason))
+        .map(|c| &*c.message)
+}
+
 /// Returns the next value of `spec.credentials.rotation` and what it does, unless a step is in progress.
 fn next(cluster: &GuestCluster, cancel: bool) -> Result<Option<(Option<Rotation>, &'static str)>> {
     let status = cluster
@@ -90,15 +128,8 @@ fn next(cluster: &GuestCluster, cancel: bool) -> Result<Option<(Option<Rotation>
         );
         return Ok(Some((None, CANCEL)));
     }
-    crate::guests::ensure_runs(cluster, Activity::Rotation)?;
-    let is_busy = cluster
-        .status
-        .as_ref()
-        .and_then(|status| status.observed_generation)
-        != cluster.metadata.generation
-        || condition(cluster, ConditionType::CredentialsUpToDate).is_some_and(|c| {
-            c.status != "True" && c.reason != Reason::AwaitingRotationStep.as_str()
-        });
+    let is_busy = condition(cluster, ConditionType::CredentialsUpToDate)
+        .is_some_and(|c| c.reason == Reason::Rotating.as_str());
     let (generation, step, text) = match status.also_trusted {
         _ if is_busy => return Ok(None),
         None => (status.generation + 1, RotationStep::Trust, TRUST),
@@ -106,4 +137,47 @@ fn next(cluster: &GuestCluster, cancel: bool) -> Result<Option<(Option<Rotation>
         Some(_) => (status.generation, RotationStep::Drop, DROP),
     };
     Ok(Some((Some(Rotation::new(generation, step)), text)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A guest of generation 2 that has been asked to trust new keys.
+    fn guest(observed: i64, reason: &str) -> GuestCluster {
+        let mut cluster = GuestCluster::new("a", guestcluster_api::GuestClusterSpec::default());
+        cluster.metadata.generation = Some(2);
+        let status = json!({
+            "observedGeneration": observed,
+            "credentials": { "generation": 1, "alsoTrusted": 2 },
+            "conditions": [{
+                "type": "CredentialsUpToDate", "status": "False", "reason": reason,
+                "message": reason, "lastTransitionTime": "2026-01-01T00:00:00Z",
+            }],
+        });
+        cluster.status = serde_json::from_value(status).unwrap();
+        cluster
+    }
+
+    #[test]
+    fn another_edit_delays_the_step_but_does_not_replace_it() {
+        for (observed, reason, wait) in [
+            (1, "AwaitingRotationStep", Some("Waiting for the operator")),
+            (2, "Revoking", Some("Revoking")),
+            (2, "Pending", Some("Pending")),
+            (2, "AwaitingRotationStep", None),
+        ] {
+            let cluster = guest(observed, reason);
+            assert_eq!(unknown_because(&cluster), wait);
+            let sign = Rotation::new(2, RotationStep::Sign);
+            assert_eq!(next(&cluster, false).unwrap(), Some((Some(sign), SIGN)));
+        }
+    }
+
+    #[test]
+    fn a_step_in_progress_is_only_followed() {
+        let cluster = guest(2, "Rotating");
+        assert_eq!(unknown_because(&cluster), None);
+        assert_eq!(next(&cluster, false).unwrap(), None);
+    }
 }

@@ -26,6 +26,8 @@ refused guest get nodes | has Forbidden
 step rotate, and cancel that
 refused edit '{"credentials": {"rotation": {"generation": 2, "step": "Drop"}}}' | has 'must follow Sign'
 kubectl guestcluster rotate prod -n tenant-a --dry-run | has Trust
+# As after a leak, the step follows another edit at once.
+edit '{"credentials": {"kubeconfigGeneration": 2}}'
 confirm kubectl guestcluster rotate prod -n tenant-a | has 'For the next step'
 confirm kubectl guestcluster rotate prod -n tenant-a --cancel | has 'of generation 1'
 settle
