@@ -107,6 +107,7 @@ pub fn export(cluster: &GuestCluster, options: &Options<'_>) -> Result<Export, E
         None => Vec::new(),
     };
     let issues_new_cas = cluster.status.is_some() && options.authorities.is_none();
+    kept.retain(|path, field| !unmapped::is_off_by_default(&cluster.spec, path, field));
     let mut unmapped = unmapped::list(&desired, &kept, options.api_version, issues_new_cas);
     unmapped.extend(is_too_large.then(|| unmapped::note(unmapped::TOO_LARGE)));
     Ok(Export {

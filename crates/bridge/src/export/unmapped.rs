@@ -5,8 +5,10 @@ mod reasons;
 use std::collections::BTreeMap;
 use std::fmt;
 
+use guestcluster_api::GuestClusterSpec;
 use guestcluster_api::spec::{Binding, EndpointType, Profile, Topology};
 use guestcluster_planner::Desired;
+use serde_json::{Value, json};
 
 use super::ApiVersion;
 use super::node::Node;
@@ -99,6 +101,19 @@ pub(super) fn list(
     add_if(desired.topology == Topology::Converged, CONVERGED);
     add_if(desired.profile == Profile::Lab, LAB);
     list
+}
+
+/// Returns whether a switch is off, and would be if it were omitted. Then nothing is lost.
+pub(super) fn is_off_by_default(spec: &GuestClusterSpec, path: &str, field: &SavedField) -> bool {
+    if field.is != json!(false) || !field.read.is_null() {
+        return false;
+    }
+    let removal = SavedField {
+        is: Value::Null,
+        read: field.is.clone(),
+    };
+    let without = spec_diff::restore(json!(spec), &[(path.to_owned(), removal)].into());
+    serde_json::from_value::<GuestClusterSpec>(without).is_ok_and(|without| without == *spec)
 }
 
 pub(super) fn note((field, reason, instead): Caveat<'_>) -> Unmapped {

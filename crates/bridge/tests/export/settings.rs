@@ -156,3 +156,21 @@ fn an_edit_after_the_export_is_kept_and_no_command_runs_twice() {
         ["echo before all\necho before cp"]
     );
 }
+
+#[test]
+fn lists_a_switch_that_is_off_only_if_its_default_is_on() {
+    let mut spec = full();
+    spec["network"]["isolation"] = json!({ "enabled": true });
+    spec["backup"] = json!({
+        "keySecret": "key", "destination": { "pvc": { "claimName": "b" } }, "beforeUpgrade": false,
+    });
+    let notes = notes(&export(&spec));
+    for (field, is_listed) in [
+        ("isolation.enabled", true),
+        ("isolation.restrictEgress", false),
+        ("backup.suspend", false),
+        ("backup.beforeUpgrade", true),
+    ] {
+        assert_eq!(notes.contains(field), is_listed, "{field}: {notes}");
+    }
+}
