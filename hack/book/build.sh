@@ -10,7 +10,7 @@ book=$root/target/book
 
 rm -rf "$book"
 mkdir -p "$book"
-cp "$root/hack/book/book.toml" "$book"
+cp "$root"/hack/book/book.{toml,css} "$book"
 cp -R "$root/docs" "$book/src"
 cd "$book/src"
 # mdBook renames this page, but not the links to it.
