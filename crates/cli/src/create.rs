@@ -18,8 +18,12 @@ use crate::{manifests, output};
 /// Print a GuestCluster manifest.
 ///
 /// Needs no cluster and creates nothing: pipe the result to `kubectl apply -f -`. The manifest is
-/// validated against the CRD, and omits what you leave at its default. If a guest of that name can
-/// be read, the manifest keeps its security settings.
+/// validated against the CRD, and omits what you leave at its default.
+///
+/// Without --class or --no-hardening, it looks for a guest of that name for up to three seconds. If
+/// there is one, the manifest keeps its hardened, networkPolicies, kubeletCertificates,
+/// fixedAddresses, encryptionAtRest and issuer. OIDC and group bindings come only from the flags.
+/// `--kubeconfig /dev/null` skips the lookup.
 #[derive(Args)]
 pub struct Options {
     /// Name of the GuestCluster.

@@ -19,7 +19,7 @@ use report::Report;
 /// Show what is wrong with a guest, and a tree of its pools, machines, VMs and hosts.
 ///
 /// The most fundamental problem comes first. With a tenant's permissions, everything comes from
-/// the guest's status.
+/// the guest's status. The exit code is 0 even if the guest is not Ready.
 #[derive(Args)]
 pub struct Options {
     /// Name of the GuestCluster.

@@ -34,6 +34,10 @@ const DEFAULT_TTL: SignedDuration = SignedDuration::from_hours(8);
 ///
 /// If you may read the guest's CA Secret, a short-lived certificate is issued. Otherwise you get
 /// the long-lived one from the Secret NAME-kubeconfig.
+///
+/// A merge keeps your other entries, comments and the file's permissions, or refuses the file. If
+/// any file in `$KUBECONFIG` uses the name, or the guest was recreated, the new entries get a suffix
+/// such as -2. A refresh finds renamed entries, and keeps a namespace, proxy or server that you set.
 #[derive(Args)]
 pub struct Options {
     /// Name of the GuestCluster.
@@ -42,7 +46,8 @@ pub struct Options {
     /// Namespace of the GuestCluster; default: the context's namespace.
     #[arg(short, long, value_name = "NAME", value_parser = object_name)]
     namespace: Option<String>,
-    /// Lifetime of the certificate; default: 8h. If set, never falls back to the long-lived one.
+    /// Lifetime of the certificate, from 1m to 8760h; default: 8h. If set, never falls back to the
+    /// long-lived one.
     #[arg(long, value_name = "DURATION", value_parser = ttl)]
     ttl: Option<SignedDuration>,
     /// Sign in through the guest's OIDC provider with kubelogin. The result holds no secret.

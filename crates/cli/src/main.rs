@@ -23,6 +23,8 @@ mod map;
 mod output;
 mod plan;
 mod progress;
+#[cfg(test)]
+mod reference;
 mod releases;
 mod restore;
 mod rotate;
