@@ -50,9 +50,12 @@ kubectl annotate vm prod-cp-1 -n tenant-a guestcluster.dev/unmanaged-
 kubectl -n tenant-a annotate guestcluster prod guestcluster.dev/repair-drift=true
 
 step scale
-kubectl -n tenant-a patch guestcluster prod --type=json \
-	-p '[{"op":"replace","path":"/spec/workers/0/replicas","value":5}]'
+edit '{"workers": [{"name": "general", "replicas": 1}]}'
 settle
-guest get nodes | grep -c 'prod-general.* Ready' | has 5
+kubectl -n tenant-a patch guestcluster prod --type=json \
+	-p '[{"op":"replace","path":"/spec/workers/0/replicas","value":2}]'
+settle
+refused timeout 3 kubectl -n tenant-a get guestcluster prod --watch | has 2/2
+guest get nodes | grep -c 'prod-general.* Ready' | has 2
 edit '{"workers": [{"name": "general", "replicas": 1}]}'
 settle

@@ -24,6 +24,7 @@ sed -i "s/nodeName: .*/nodeName: $host/" examples/hostmaintenance.yaml
 kubectl apply -f examples/hostmaintenance.yaml
 kubectl patch hm host-3-firmware --type=merge -p '{"spec":{"forceAfterSeconds":1800}}'
 kubectl wait hm/host-3-firmware --for=condition=Ready --timeout=30m
+kubectl get hm | has Emptied
 kubectl get hostmaintenance host-3-firmware -o yaml | has "name: $machine"
 kubectl drain "$host" --ignore-daemonsets --delete-emptydir-data
 kubectl delete hm host-3-firmware

@@ -11,7 +11,7 @@ kubectl get guestclusters -A | has 'tenant-a +prod'
 kubectl -n tenant-a describe guestcluster prod | has EtcdHealthy
 kubectl -n tenant-a describe guestcluster prod | has CapacityAvailable
 kubectl -n tenant-a get guestcluster prod -o yaml | has 'endpoint: '
-kubectl -n tenant-a get guestcluster prod -o jsonpath='{.status.conditions[?(@.type=="CapacityAvailable")]}' | has '"True"'
+kubectl -n tenant-a get guestcluster prod -o jsonpath='{.status.conditions[?(@.type=="CapacityAvailable")].message}' | has 'check passes'
 kubectl guestcluster describe "$name" -n "$ns" | has "$machine"
 kubectl guestcluster describe -n "$ns" "$name" | has "$machine"
 kubectl describe service -n "$ns" prod-api | has 'LoadBalancer Ingress'
@@ -40,6 +40,7 @@ has "$machine" < map.html 2> /dev/null
 kubectl guestcluster capacity prod -n tenant-a | has host-1
 sed 's/replicas: 3/replicas: 4/' examples/guestcluster.yaml > web.yaml
 refused kubectl diff -f web.yaml | has 'replicas: 4'
+kubectl apply --server-side --force-conflicts --dry-run=server -f web.yaml | has serverside-applied
 refused kubectl guestcluster plan -f web.yaml | has 'Create +prod-general-4'
 kubectl guestcluster completion kubectl > kubectl_complete-guestcluster
 chmod +x kubectl_complete-guestcluster

@@ -17,12 +17,13 @@ edit '{"backup": {"keySecret": "backup-key", "destination": {"pvc": {"claimName"
 kubectl -n tenant-a wait guestcluster/prod --for=condition=BackupHealthy --timeout=10m
 
 step take, list, download and delete
-kubectl guestcluster backup create prod --name before-migration -n tenant-a
-kubectl guestcluster backup list -n tenant-a | has before-migration
-kubectl guestcluster backup download before-migration -n tenant-a
-age -d -i key.txt ./*before-migration* | wc -c | has '[0-9]{5}'
-kubectl -n tenant-a patch gcb before-migration --type=merge -p '{"spec":{"expire":true}}'
-kubectl -n tenant-a wait --for=delete gcb/before-migration --timeout=5m
+backup=before-migration
+kubectl guestcluster backup create prod --name "$backup" -n tenant-a
+kubectl guestcluster backup list -n tenant-a | has "$backup"
+kubectl guestcluster backup download "$backup" -n tenant-a
+age -d -i key.txt ./*"$backup"* | wc -c | has '[0-9]{5}'
+kubectl -n tenant-a patch gcb "$backup" --type=merge -p '{"spec":{"expire":true}}'
+kubectl -n tenant-a wait --for=delete "gcb/$backup" --timeout=5m
 
 step restore from the surviving member
 settle
