@@ -5,6 +5,7 @@ mod argocd;
 mod chart;
 mod docs;
 mod features;
+mod files;
 mod layers;
 mod length;
 mod licences;
@@ -35,6 +36,8 @@ enum Check {
     Layers,
     /// Source files are within the line limit.
     Length,
+    /// No tracked file is binary or exceeds 1 MiB.
+    Files,
     /// Shell scripts pass shellcheck.
     Shellcheck,
     /// GitHub workflows pass actionlint.
@@ -63,6 +66,7 @@ impl Check {
             Self::Fmt => process::run(project.cargo().args(["fmt", "--all", "--check"])),
             Self::Layers => layers::check(project),
             Self::Length => length::check(project),
+            Self::Files => files::check(project),
             Self::Shellcheck => scripts::shell(project),
             Self::Workflows => scripts::workflows(project),
             Self::Generated => generate::check(project),
