@@ -131,6 +131,11 @@ fn sources() -> PathBuf {
     Path::new(env!("GUESTCLUSTER_CHECKOUT")).join("hack/infra/node-image")
 }
 
+/// Returns the directory of the files that the operator bakes into its images.
+fn bake_sources() -> PathBuf {
+    Path::new(env!("GUESTCLUSTER_CHECKOUT")).join("crates/bootstrap/src/bake")
+}
+
 /// The inputs of an image build.
 struct Recipe {
     kubernetes: &'static str,
@@ -154,6 +159,7 @@ impl Recipe {
             )
             .input("debian", &self.debian.packages)
             .input("files", tree::describe(&sources())?)
+            .input("units", layer::units()?.concat().concat())
             .input("containers", include_str!("node_image/containers.rs"))
             .input("layer", include_str!("node_image/layer.rs"))
             .input("oci", include_str!("node_image/oci.rs"))

@@ -5,6 +5,7 @@ set -eu
 umask 022
 os=$1 bin=$2 scratch=$3 qcow2=$4 bytes=$5 pause=$6
 here=$(dirname "$0")
+bake=$here/../../../crates/bootstrap/src/bake
 root=$scratch/root raw=$scratch/disk.raw
 # Partition offsets in MiB. The root partition is last so that it can grow.
 esp_start=1 root_start=32
@@ -12,9 +13,12 @@ esp_start=1 root_start=32
 # Hard links into the cache: the steps below must replace files, never write into them.
 cp --archive --link "$os" "$root"
 cp --recursive --remove-destination --no-preserve=mode "$here/root/." "$root"
-for file in hosts crictl.yaml systemd/system/containerd.service systemd/system/kubelet.service.d/10-kubeadm.conf; do
+for file in hosts crictl.yaml; do
 	install -D -m 644 "$here/../node-image/root/etc/$file" "$root/etc/$file"
 done
+install -D -m 644 "$bake/containerd.toml" "$root/etc/containerd/config.toml"
+install -D -m 644 -t "$root/etc/systemd/system" "$bake/containerd.service"
+install -D -m 644 -t "$root/etc/systemd/system/kubelet.service.d" "$bake/10-kubeadm.conf"
 install -t "$root/usr/bin" "$bin/kubelet" "$bin/kubeadm" "$bin/kubectl"
 install -t "$root/usr/local/bin" "$bin/containerd" "$bin/containerd-shim-runc-v2" "$bin/ctr" "$bin/crictl" "$bin/etcdctl"
 mkdir -p "$root/opt/cni/bin" "$root/etc/containerd/conf.d"

@@ -44,6 +44,10 @@ pub fn ensure(progress: &Progress) -> Result<NodeImage> {
         .input("shared", recipe.key()?.to_string())
         .input("packages", fs::read(os.join("var/lib/dpkg/status"))?)
         .input("files", tree::describe(&sources())?)
+        .input(
+            "containerd",
+            fs::read(super::bake_sources().join("containerd.toml"))?,
+        )
         .input("recipe", include_str!("bootable.rs"))
         .key();
     let dir = cache.ensure("vm-images", &key, progress, |dir| {

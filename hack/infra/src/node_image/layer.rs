@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use super::{sources, tree};
+use super::{bake_sources, sources, tree};
 use crate::tools::Binaries;
 
 /// Install paths. kubeadm goes to libexec because a wrapper script takes its place.
@@ -22,6 +22,13 @@ const BINARIES: &[(&str, &str)] = &[
     ("ctr", "usr/local/bin/ctr"),
     ("crictl", "usr/local/bin/crictl"),
     ("etcdctl", "usr/local/bin/etcdctl"),
+];
+
+/// The units shared with baked images, and their directories.
+const BAKED_UNITS: [(&str, &str); 3] = [
+    ("containerd.service", "etc/systemd/system"),
+    ("kubelet.service", "etc/systemd/system"),
+    ("10-kubeadm.conf", "etc/systemd/system/kubelet.service.d"),
 ];
 
 /// The services that start at boot.
@@ -45,10 +52,23 @@ const MASKED: &[&str] = &[
     "systemd-timesyncd.service",
 ];
 
+/// Returns the path and the text of each unit.
+pub(super) fn units() -> Result<Vec<[String; 2]>> {
+    let read = |(name, dir): (&str, &str)| {
+        let text = fs::read_to_string(bake_sources().join(name))
+            .with_context(|| format!("read {name}"))?;
+        Ok([format!("{dir}/{name}"), text])
+    };
+    BAKED_UNITS.into_iter().map(read).collect()
+}
+
 /// Writes the layer. `pause` is the sandbox image reference.
 pub(super) fn write(layer: &Path, binaries: &Binaries, debian: &Path, pause: &str) -> Result<()> {
     create_dir(layer)?;
     copy_files(&sources().join("root"), layer)?;
+    for [path, text] in units()? {
+        write_file(layer, &path, &text)?;
+    }
     for (binary, target) in BINARIES {
         let target = layer.join(target);
         create_parent(&target, layer)?;
@@ -160,11 +180,9 @@ mod tests {
     #[test]
     fn enabled_units_exist_and_are_not_masked() {
         for unit in ENABLED {
+            let expected = format!("etc/systemd/system/{unit}");
             assert!(
-                sources()
-                    .join("root/etc/systemd/system")
-                    .join(unit)
-                    .is_file(),
+                units().unwrap().iter().any(|[path, _]| *path == expected),
                 "{unit}"
             );
             assert!(!MASKED.contains(unit), "{unit}");
