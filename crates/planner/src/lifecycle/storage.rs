@@ -144,11 +144,23 @@ fn may_be_host_local(context: &Context<'_>, pool: &Pool, source: &str) -> bool {
         return manifests::local_pvc(desired, desired.image_of(pool)).is_some();
     };
     // A zone may have only one host.
-    let is_zonal = |key: &SelectorKey| matches!(key, SelectorKey::Label(label) if label.ends_with("zone") || label.ends_with("region"));
     volume.reach.as_ref().is_some_and(|reach| {
         hosts.iter().filter(|host| reach.matches(host)).count() == 1
             && !reach.terms.iter().flatten().all(|term| is_zonal(&term.of))
     })
+}
+
+/// No API says what a topology key means, and vSphere's are named by users. So this goes by the last
+/// word, as in `topology.gke.io/zone` and `topology.csi.vmware.com/k8s-region`. An unknown key only
+/// costs a slower copy.
+fn is_zonal(key: &SelectorKey) -> bool {
+    let SelectorKey::Label(label) = key else {
+        return false;
+    };
+    matches!(
+        label.rsplit(['/', '-', '_', '.']).next(),
+        Some("zone" | "region" | "availabilityzone" | "subregion")
+    )
 }
 
 /// CDI expands a snapshot's clone at once. Longhorn may still be filling it then, which can damage it.

@@ -109,13 +109,26 @@ fn a_host_local_image_is_copied() {
         &mut world,
         |action| matches!(action, Action::Create(disk) if is_clone(&disk.body)),
     );
-    for (hosts, strategy) in [(1, json!("copy")), (2, json!(null))] {
+    for (key, hosts, is_copied) in [
+        (None, 1, true),
+        (None, 2, false),
+        (Some("topology.topolvm.io/node"), 1, true),
+        (Some("example.com/ozone"), 1, true),
+        (Some("topology.kubernetes.io/zone"), 1, false),
+        (Some("topology.rbd.csi.ceph.com/zone"), 1, false),
+        (Some("topology.csi.vmware.com/k8s-zone"), 1, false),
+        (Some("region"), 1, false),
+    ] {
+        for host in &mut world.infra_mut().hosts {
+            host.labels
+                .extend(key.map(|key| (key.to_owned(), host.name.clone())));
+        }
         let mut observed = world.observe();
         let hosts = observed.infra.hosts[..hosts]
             .iter()
             .map(|host| host.name.clone());
         let on = SelectorRequirement {
-            of: SelectorKey::Name,
+            of: key.map_or(SelectorKey::Name, |key| SelectorKey::Label(key.to_owned())),
             test: SelectorOperator::In(hosts.collect()),
         };
         let volume = Volume {
@@ -136,7 +149,8 @@ fn a_host_local_image_is_copied() {
             .unwrap();
         assert_eq!(
             clone["metadata"]["annotations"]["cdi.kubevirt.io/cloneType"],
-            strategy
+            json!(is_copied.then_some("copy")),
+            "{key:?}"
         );
     }
 }
