@@ -6,9 +6,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, ValueEnum};
 use guestcluster_bridge::capi::{CORE, INFRASTRUCTURE};
 use guestcluster_foreign::capk::KubevirtCluster;
-use guestcluster_foreign::capk::contract::{
-    CAPK_LEASE, LABEL, POLL_SECONDS, active_holder, declare_v1beta2,
-};
+use guestcluster_foreign::capk::contract::{CAPK_LEASE, LABEL, active_holder, declare_v1beta2};
 use guestcluster_shell::clock::now;
 use kube::api::{DynamicObject, ListParams, Patch, PatchParams, PostParams};
 use kube::{Api, Client, ResourceExt};
@@ -23,6 +21,10 @@ const KINDS: [&str; 4] = [
     "kubevirtclusters",
     "kubevirtmachines",
 ];
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Twice as long as the provider takes to read the CRDs and write a batched status.
+const MAX_POLLS: u32 = 30;
 
 /// Switch the Cluster API provider to another contract. No VM is changed.
 ///
@@ -63,8 +65,6 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
         }
         Contract::V1beta1 => {
             edit(&api, &crds, declare_v1beta1).await?;
-            // Until then, the provider would publish them again.
-            tokio::time::sleep(Duration::from_secs(2 * POLL_SECONDS)).await;
             clear_failure_domains(&client).await?;
             println!("The CRDs declare the contract v1beta1. CAPK can take over");
         }
@@ -135,22 +135,85 @@ async fn edit(
     Ok(())
 }
 
-/// One list, even of a paused Cluster, would keep CAPK from reading any KubevirtCluster.
-async fn clear_failure_domains(client: &Client) -> Result<()> {
-    let patch = Patch::Merge(json!({ "status": { "failureDomains": null } }));
-    for cluster in list(Api::<KubevirtCluster>::all(client.clone()), None)
+/// Returns the KubevirtClusters that have a list of failure domains.
+async fn with_lists(client: &Client) -> Result<Vec<KubevirtCluster>> {
+    let mut clusters = list(Api::<KubevirtCluster>::all(client.clone()), None)
         .await
-        .map_err(server_error)?
-    {
-        if json!(cluster.status)["failureDomains"].is_array() {
-            let api = Api::<KubevirtCluster>::namespaced(
-                client.clone(),
-                &cluster.namespace().unwrap_or_default(),
-            );
-            api.patch_status(&cluster.name_any(), &PatchParams::default(), &patch)
-                .await
-                .map_err(server_error)?;
+        .map_err(server_error)?;
+    clusters.retain(|cluster| json!(cluster.status)["failureDomains"].is_array());
+    Ok(clusters)
+}
+
+fn is_paused(cluster: &KubevirtCluster) -> bool {
+    let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
+    conditions.any(|c| c["type"] == "Paused" && c["status"] == "True")
+}
+
+/// One list, even of a paused Cluster, would keep CAPK from reading any KubevirtCluster.
+///
+/// The provider withdraws the lists when it sees the contract, and would publish them again before.
+/// It leaves those of paused Clusters, and it may not be running.
+async fn clear_failure_domains(client: &Client) -> Result<()> {
+    let mut clusters = with_lists(client).await?;
+    for poll in 0..MAX_POLLS {
+        if clusters.iter().all(is_paused) {
+            break;
         }
+        if poll == 0 {
+            eprintln!(
+                "Waiting up to {:?} for the provider to withdraw its failure domains",
+                POLL_INTERVAL * MAX_POLLS
+            );
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        clusters = with_lists(client).await?;
+    }
+    let patch = Patch::Merge(json!({ "status": { "failureDomains": null } }));
+    for cluster in clusters {
+        let api = Api::<KubevirtCluster>::namespaced(
+            client.clone(),
+            &cluster.namespace().unwrap_or_default(),
+        );
+        api.patch_status(&cluster.name_any(), &PatchParams::default(), &patch)
+            .await
+            .map_err(server_error)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+    use crate::connection::fake;
+
+    #[tokio::test(start_paused = true)]
+    async fn clears_only_what_the_provider_leaves() {
+        // The provider withdraws the list after this many requests.
+        for (paused, delay, reads_and_patches) in [
+            ("False", 0, [1, 0]),
+            ("False", 15, [16, 0]),
+            ("True", u32::MAX, [1, 1]),
+            ("False", u32::MAX, [31, 1]),
+        ] {
+            let served = Cell::new(0);
+            let (client, requests) = fake::client(move |request| {
+                let zones =
+                    (served.replace(served.get() + 1) < delay).then(|| json!([{ "name": "a" }]));
+                let mut body = json!({
+                    "metadata": { "name": "a", "namespace": "n" }, "spec": {},
+                    "status": { "failureDomains": zones, "conditions": [{ "type": "Paused", "status": paused }] },
+                });
+                if request.starts_with("GET") {
+                    body = json!({ "metadata": {}, "items": [body] });
+                }
+                (http::StatusCode::OK, body)
+            });
+            clear_failure_domains(&client).await.unwrap();
+            let requests = requests.lock().unwrap();
+            let count = |verb: &str| requests.iter().filter(|r| r.starts_with(verb)).count();
+            assert_eq!(["GET", "PATCH"].map(count), reads_and_patches);
+        }
+    }
 }
