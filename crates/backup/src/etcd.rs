@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use guestcluster_api::release::Release;
 use guestcluster_foreign::etcd as gateway;
 use http::Method;
 use ring::digest::SHA256_OUTPUT_LEN;
@@ -57,9 +58,10 @@ impl Status {
     fn parse(response: &Value) -> Option<Self> {
         let status = gateway::Status::deserialize(response).ok()?;
         // The guest controls this text, and it becomes an image tag.
-        let version = status.version.as_ref()?.split(['-', '+']).next()?;
-        let parts: Result<Vec<u16>, _> = version.split('.').map(str::parse).collect();
-        let [major, minor, patch] = parts.ok()?[..] else {
+        let release = Release::parse(status.version.as_ref()?)?;
+        let [Ok(major), Ok(minor), Ok(patch)] =
+            [release.major, release.minor, release.patch?].map(u16::try_from)
+        else {
             return None;
         };
         let corrupt = (status.header.member_id?, "CORRUPT");

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use guestcluster_api::release::Release;
 use guestcluster_api::restore::SnapshotTask;
 use guestcluster_api::{GuestCluster, names};
 use rustls::pki_types::PrivateKeyDer;
@@ -143,11 +144,8 @@ fn check(header: &Header, task: &SnapshotTask, digests: &KeyDigests) -> Result<(
         }
     }
     let version = &header.manifest.kubernetes_version;
-    if version
-        .split('.')
-        .take(2)
-        .ne(task.version.split('.').take(2))
-    {
+    let minor = |text: &str| Release::parse(text).map(|release| (release.major, release.minor));
+    if minor(version) != minor(&task.version) {
         return Err(format!(
             "the backup is of Kubernetes {version}, but spec.version is {}: set spec.version and \
              any spec.image to the backup's minor version",

@@ -2,6 +2,7 @@
 
 use std::{fmt, ops::RangeInclusive, str::FromStr};
 
+use guestcluster_api::release::Release;
 use serde::{Serialize, Serializer};
 
 use crate::Error;
@@ -45,10 +46,10 @@ impl FromStr for Version {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let parse = || {
-            let version = semver::Version::parse(text.strip_prefix('v')?).ok()?;
+            let version = Release::parse(text)?;
             let minor = version.minor.try_into().ok()?;
-            let patch = version.patch.try_into().ok()?;
-            let is_release = version.pre.is_empty() && version.build.is_empty();
+            let patch = version.patch?.try_into().ok()?;
+            let is_release = version.is_tag && !version.has_suffix;
             (is_release && version.major == 1 && minor >= *Self::SUPPORTED_MINORS.start())
                 .then_some(Self { minor, patch })
         };

@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
+use guestcluster_api::release::Release;
 
 #[derive(Args)]
 pub struct Releases {
@@ -11,12 +12,9 @@ pub struct Releases {
 }
 
 /// Splits `v1.MINOR[.PATCH]`.
-fn parse(version: &str) -> Option<(u16, Option<u16>)> {
-    let rest = version.strip_prefix("v1.")?;
-    match rest.split_once('.') {
-        Some((minor, patch)) => Some((minor.parse().ok()?, Some(patch.parse().ok()?))),
-        None => Some((rest.parse().ok()?, None)),
-    }
+fn parse(version: &str) -> Option<(u64, Option<u64>)> {
+    let release = Release::parse(version)?;
+    (version.starts_with("v1.") && !release.has_suffix).then_some((release.minor, release.patch))
 }
 
 impl Releases {
@@ -40,7 +38,7 @@ impl Releases {
         })
     }
 
-    async fn newest(&self, minor: u16) -> Result<String> {
+    async fn newest(&self, minor: u64) -> Result<String> {
         let url = format!(
             "{}/release/stable-1.{minor}.txt",
             self.kubernetes_mirror.trim_end_matches('/')

@@ -1,5 +1,6 @@
 //! Checks that Kubernetes, KubeVirt, CDI and the operator are installed in suitable versions.
 
+use guestcluster_api::release::Release;
 use guestcluster_planner::decide::{TESTED_KUBEVIRT, cdi_ignores_checksums, minor_release};
 use kube::ResourceExt;
 use kube::api::DynamicObject;
@@ -18,9 +19,9 @@ const MAX_KUBEVIRT: Minor = *TESTED_KUBEVIRT.end();
 pub const UPGRADE_1_8: &str = "upgrade to KubeVirt v1.8.4 or later";
 
 /// Returns whether `version` is a KubeVirt v1.8 release before this patch release.
-pub fn is_1_8_before(version: &str, patch: u32) -> bool {
-    let rest = version.trim_start_matches('v').strip_prefix("1.8.");
-    let number = rest.and_then(|rest| rest.split(['-', '+']).next()?.parse::<u32>().ok());
+pub fn is_1_8_before(version: &str, patch: u64) -> bool {
+    let release = Release::parse(version).filter(|found| (found.major, found.minor) == (1, 8));
+    let number = release.and_then(|found| found.patch);
     number.is_some_and(|number| number < patch)
 }
 

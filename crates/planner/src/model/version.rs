@@ -1,6 +1,7 @@
 //! Parses and compares Kubernetes versions.
 
 use guestcluster_api::names;
+use guestcluster_api::release::Release;
 use semver::Version;
 
 use super::desired::Desired;
@@ -9,8 +10,8 @@ use super::observed::Observed;
 /// Returns the major and minor version of a release such as `v1.9.0-rc.2`. Unlike semver, this
 /// accepts `v1.9` and any vendor suffix.
 pub fn minor_release(release: &str) -> Option<(u32, u32)> {
-    let mut numbers = release.trim_start_matches('v').split('.').map(str::parse);
-    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
+    let Release { major, minor, .. } = Release::parse(release)?;
+    Some((major.try_into().ok()?, minor.try_into().ok()?))
 }
 
 /// Returns whether a control-plane machine runs an older minor version than the spec.
@@ -29,6 +30,6 @@ pub fn is_minor_upgrade(desired: &Desired, observed: &Observed) -> bool {
 
 /// Parses a release such as `v1.36.3`, ignoring any pre-release or vendor suffix.
 pub fn parse_version(version: &str) -> Option<Version> {
-    let version = Version::parse(version.strip_prefix('v')?).ok()?;
-    Some(Version::new(version.major, version.minor, version.patch))
+    let version = Release::parse(version).filter(|release| release.is_tag)?;
+    Some(Version::new(version.major, version.minor, version.patch?))
 }
