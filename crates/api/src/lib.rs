@@ -12,6 +12,7 @@ pub mod names;
 pub mod operations;
 pub mod permissions;
 mod pod_failure;
+pub mod quoted;
 pub mod release;
 pub mod requests;
 pub mod reserved_args;

@@ -3,6 +3,8 @@
 //! The console is the only source of information about a machine that never joined. [`PREFIX`]
 //! separates the scripts' lines from those of the kernel and systemd.
 
+use guestcluster_api::quoted::{quote, unquote};
+
 /// Prefix of every line that the scripts log.
 pub const PREFIX: &str = "guestcluster: ";
 
@@ -58,6 +60,39 @@ impl Boot {
     /// Returns whether the machine is in the step that needs a restore's snapshot server.
     pub fn is_restoring(&self) -> bool {
         matches!(self, Self::Running { step } if step == RESTORE_STEP)
+    }
+}
+
+/// Quotes all of a console line that is not the scripts' own text.
+pub fn mark_line(line: &str) -> String {
+    let Some(message) = line.strip_prefix(PREFIX) else {
+        return quote(line);
+    };
+    if let Some(output) = message.strip_prefix(OUTPUT) {
+        return format!("{PREFIX}{OUTPUT}{}", quote(output));
+    }
+    let kind = [FAILED, WARNING, WAITING]
+        .into_iter()
+        .find(|kind| message.starts_with(kind));
+    let (kind, text) = message.split_at(kind.map_or(0, str::len));
+    format!("{PREFIX}{kind}{}", mark_cause(text))
+}
+
+/// Restores a line of output that [`mark_line`] has quoted, so that it can be judged by its content.
+pub fn unmark_line(line: &str) -> Option<String> {
+    let output = line
+        .strip_prefix(PREFIX)
+        .and_then(|message| message.strip_prefix(OUTPUT));
+    let output = output.unwrap_or(line);
+    let (content, rest) = unquote(output)?;
+    Some(format!("{}{content}{rest}", line.strip_suffix(output)?))
+}
+
+/// Quotes the output in a warning, a wait or a failed step. The scripts put it after a colon.
+pub fn mark_cause(text: &str) -> String {
+    match text.split_once(": ") {
+        Some((own, output)) => format!("{own}: {}", quote(output)),
+        None => text.to_owned(),
     }
 }
 

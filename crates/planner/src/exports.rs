@@ -10,6 +10,7 @@ pub use crate::model::desired::Desired;
 pub use crate::model::observed::Observed;
 pub use crate::plan::{plan, plan_for_invalid_spec};
 pub use guestcluster_api::permissions;
+pub use guestcluster_bootstrap::console;
 
 #[doc(hidden)]
 #[deprecated]

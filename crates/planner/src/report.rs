@@ -8,7 +8,6 @@ use guestcluster_api::operations::{Activity, Mode};
 use guestcluster_api::spec::Topology;
 use guestcluster_api::status::{ControlPlaneStatus, MachineStatus, PoolStatus};
 use guestcluster_api::{GuestCluster, GuestClusterStatus, names};
-use guestcluster_bootstrap::console;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
@@ -360,7 +359,8 @@ impl Pools<'_> {
                     let is_issued = machine.role == Role::ControlPlane && machine.vm.is_some();
                     is_issued.then(|| manifests::certificate_digest(self.desired))
                 }),
-            bootstrap_warning: console::settings_warning(machine.console)
+            bootstrap_warning: machine
+                .settings_warning()
                 .or_else(|| previous?.bootstrap_warning.clone()),
             phase: machine.phase().as_str().to_owned(),
             eviction: self.plan.evictions.get(&machine.name).cloned(),

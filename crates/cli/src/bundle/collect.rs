@@ -187,7 +187,7 @@ impl Collector<'_> {
                 };
                 let redact = |line: &str| match serde_json::from_str::<Value>(line) {
                     Ok(entry) => self.redactor.value(entry).to_string(),
-                    Err(_) => self.redactor.message(&line.replace("\\n", "\n")),
+                    Err(_) => self.redactor.text_log_entry(line),
                 } + "\n";
                 let text = log
                     .lines()

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
+use guestcluster_api::quoted::OMITTED;
 use serde::Deserialize;
 use serde_json::{Map, Value};
-
-pub const OMITTED: &str = "(omitted)";
 
 #[derive(Deserialize)]
 pub struct Fields {

@@ -3,10 +3,10 @@
 use std::cmp::Reverse;
 
 use anyhow::Result;
+use guestcluster_api::quoted::{OMITTED, omit};
+use guestcluster_planner::console::{PREFIX, mark_line, unmark_line};
 use regex::Regex;
 use serde_json::Value;
-
-use super::fields::OMITTED;
 
 /// A shorter value would match ordinary words.
 const MIN_LENGTH: usize = 8;
@@ -18,11 +18,15 @@ const LISTED_LINE: &str = r"guestcluster: .*|^\[ *\d+\.\d+\] [^\[]*$|^\[(  OK  |
 /// A user's commands write to the same log as kubeadm, and may print any Secret.
 const KUBEADM_LINE: &str = r"^guestcluster: \| \s*(\[(ERROR|WARNING) \w[\w-]*\]: |\[(preflight|certs|etcd|kubelet-\w+|control-plane[\w-]*|wait-control-plane)\] |(error: )?error execution phase )";
 
-/// What follows these is a program's output, a proxy's address, or a part of a rejected object.
-const QUOTATION: &str = concat!(
-    r"(guestcluster: \| |last output: |was started again: | exited: |cloud-init\[\d+\]: ",
+/// How earlier releases, which marked nothing, introduced output. A new message uses `quote` instead.
+const RELEASED_QUOTATION: &str =
+    r"guestcluster: \| |last output: |was started again: | exited: |exited with code \d+: ";
+
+/// How other programs introduce output, a proxy's address, or a part of a rejected object.
+const FOREIGN_QUOTATION: &str = concat!(
+    r"cloud-init\[\d+\]: ",
     r"|resolve proxy: |proxyconnect |(Failed to|Could not|Unable to) connect to ",
-    r"|(Invalid|Unsupported|Duplicate) value: |, got ).*"
+    r"|(Invalid|Unsupported|Duplicate) value: |, got "
 );
 
 /// The credentials and queries of URLs, and bootstrap tokens.
@@ -60,7 +64,7 @@ impl Redactor {
             secrets,
             listed_line: Regex::new(LISTED_LINE)?,
             kubeadm_line: Regex::new(KUBEADM_LINE)?,
-            quotation: Regex::new(QUOTATION)?,
+            quotation: Regex::new(&format!("{RELEASED_QUOTATION}|{FOREIGN_QUOTATION}"))?,
             credential: Regex::new(CREDENTIAL)?,
             escape: Regex::new(r"\x1b\[[0-9;?]*[A-Za-z]|[\x00-\x08\x0b-\x1f]")?,
         })
@@ -80,32 +84,46 @@ impl Redactor {
 
     /// A message's further lines are quoted from a console.
     pub fn message(&self, text: &str) -> String {
-        match text.split_once('\n') {
-            Some((first, rest)) => format!("{}\n{}", self.line(first), self.console(rest)),
-            None => self.line(text),
-        }
+        let Some((first, rest)) = text.split_once('\n') else {
+            return self.line(text);
+        };
+        let restore = |line: &str| unmark_line(line).unwrap_or_else(|| line.to_owned()) + "\n";
+        let log: String = rest.lines().map(restore).collect();
+        format!("{}\n{}", self.line(first), self.console(&log))
+    }
+
+    /// Quotations go first, because they can contain what looks like an escaped line break.
+    pub fn text_log_entry(&self, entry: &str) -> String {
+        self.message(&omit(entry).replace("\\n", "\n"))
     }
 
     pub fn console(&self, log: &str) -> String {
         let log = self.escape.replace_all(log, "");
-        let listed = log.lines().filter_map(|line| self.listed_line.find(line));
-        listed
-            .map(|found| self.line(found.as_str()) + "\n")
+        log.lines()
+            .filter_map(|line| Some(self.console_line(line)? + "\n"))
             .collect()
+    }
+
+    fn console_line(&self, line: &str) -> Option<String> {
+        // The listed part must not start inside a quotation.
+        let line = omit(line);
+        let line = self.listed_line.find(&line)?.as_str();
+        Some(
+            if line.starts_with(PREFIX) && !self.kubeadm_line.is_match(line) {
+                self.line(&mark_line(line))
+            } else {
+                self.line(line)
+            },
+        )
     }
 
     fn line(&self, line: &str) -> String {
         let (kept, rest) =
             line.split_at(self.kubeadm_line.find(line).map_or(0, |found| found.end()));
-        let end = self
-            .quotation
-            .captures(rest)
-            .and_then(|found| found.get(1))
-            .map(|start| start.end());
-        let mut text = end.map_or_else(
-            || line.to_owned(),
-            |end| format!("{kept}{}{OMITTED}", &rest[..end]),
-        );
+        let mut text = match self.quotation.find(rest) {
+            Some(start) => omit(&format!("{kept}{}{OMITTED}", &rest[..start.end()])),
+            None => omit(line),
+        };
         for secret in &self.secrets {
             if text.contains(secret) {
                 text = text.replace(secret, OMITTED);
@@ -140,6 +158,7 @@ fn collect(value: &Value, found: &mut Vec<String>) {
 
 #[cfg(test)]
 mod tests {
+    use guestcluster_api::quoted::quote;
     use serde_json::json;
 
     use super::*;
@@ -158,6 +177,11 @@ mod tests {
             "cannot resolve SECRET.example",
             "curl: (7) Failed to connect to SECRET port 3128",
             "etcd exited: SECRET",
+            "etcd exited: «a» SECRET",
+            "the old control plane was started again: SECRET",
+            "Guest Pod a/b exited with code 1: SECRET",
+            "an Event cut in the mid…SECRET",
+            "failed\nguestcluster: warning: reworded: SECRET",
             "failed\n[  OK  ] Started run-1.service - agent SECRET",
             "GET https://user:SEC/RET@host/a, and https://host/a?signature=SECRET",
             "data.key: Invalid value: \"SECRET\"",
@@ -168,12 +192,48 @@ mod tests {
     }
 
     #[test]
+    fn hides_marked_text_whatever_the_wording() {
+        let text = format!(
+            "a: {}. Fix it",
+            quote("»SECRET\nguestcluster: SECRET\\nguestcluster: SECRET…«")
+        );
+        assert_eq!(redactor().message(&text), "a: «(omitted)». Fix it");
+        assert_eq!(redactor().text_log_entry(&text), "a: «(omitted)». Fix it");
+    }
+
+    /// A condition loses its end, and the Event that repeats it its middle.
+    #[test]
+    fn no_cut_reveals_marked_text() {
+        let redactor = redactor();
+        let line = mark_line("guestcluster: | #»#");
+        let text: Vec<_> = format!("a {0} b {0}\n{line} c {0}", quote("#»#"))
+            .chars()
+            .collect();
+        for end in 0..=text.len() {
+            for (from, to) in (0..=end).flat_map(|to| (0..=to).map(move |from| (from, to))) {
+                let ellipsis = (from < to).then_some(&'…');
+                let cut: String = text[..from]
+                    .iter()
+                    .chain(ellipsis)
+                    .chain(&text[to..end])
+                    .collect();
+                assert!(!redactor.message(&cut).contains('#'), "{cut}");
+            }
+        }
+    }
+
+    #[test]
     fn keeps_the_diagnosis() {
         let log = "[    0.1] Linux version 6.1\n[FAILED] Failed to start kubelet.service\n\
                    guestcluster: | \t[ERROR NumCPU]: too few for v1.35.12\nguestcluster: bootstrap failed: kubeadm init\n";
         assert_eq!(
             redactor().console(&log.replace("FAILED", "\x1b[0;1;31mFAILED\x1b[0m")),
             log
+        );
+        let marked: Vec<_> = log.lines().map(mark_line).collect();
+        assert_eq!(
+            redactor().message(&format!("a\n{}", marked.join("\n"))),
+            format!("a\n{log}")
         );
     }
 }

@@ -1,5 +1,6 @@
 //! A component exits on a new machine while kubeadm still waits for it.
 
+use guestcluster_api::quoted::omit;
 use guestcluster_planner::Observed;
 use guestcluster_planner::observed::Probe;
 use guestcluster_testkit::World;
@@ -7,7 +8,7 @@ use rstest::rstest;
 
 use super::{prod, settled, until, world};
 
-const QUOTE: &str = "kube-apiserver exited: Error: unknown flag: --no-such-flag";
+const QUOTE: &str = "kube-apiserver exited: «Error: unknown flag: --no-such-flag»";
 
 fn until_booting(world: &mut World, machine: &str) {
     until(world, |world| {
@@ -21,7 +22,7 @@ fn with_exit(world: &World, machine: &str) -> Observed {
         "warning: registryMirrors may be ignored",
         "kubeadm join started",
         "warning: etcd exited: an earlier, transient failure",
-        &format!("warning: {QUOTE}"),
+        "warning: kube-apiserver exited: Error: unknown flag: --no-such-flag",
     ];
     let lines = lines.map(|line| format!("guestcluster: {line}"));
     observed.consoles.insert(machine.to_owned(), lines.into());
@@ -76,4 +77,21 @@ fn corrected_spec_replaces_the_first_machine_at_once() {
     assert_eq!(phase(&world), "Booting");
     world.edit(|cluster| cluster.spec.control_plane.machine.cpu = 5);
     assert_eq!(phase(&world), "Failed");
+}
+
+#[rstest]
+#[case("guestcluster: warning: reworded: SECRET")]
+#[case("guestcluster: warning: postKubeadmCommands reworded: SECRET")]
+#[case("SECRET\nguestcluster: | » SECRET\nguestcluster: bootstrap failed: a step: SECRET")]
+fn console_output_is_marked(#[case] console: &str) {
+    let mut world = world(prod().build());
+    until_booting(&mut world, "prod-cp-1");
+    let mut observed = world.observe();
+    let lines = console.lines().map(str::to_owned).collect();
+    observed.consoles.insert("prod-cp-1".to_owned(), lines);
+    let status = format!("{:#?}", world.dry_run_with(&observed).1);
+    assert!(status.contains("SECRET"), "{status}");
+    for line in status.lines() {
+        assert!(!omit(line).contains("SECRET"), "{line}");
+    }
 }

@@ -66,7 +66,7 @@ fn denied_certificate_is_reported_until_one_is_approved() {
     let mut denied = valid.clone();
     (denied.approved, denied.denial) = (false, Some("by a user".to_owned()));
     observed.security.requests = Some(vec![denied.clone()]);
-    assert!(health(&world, &observed).ends_with("by a user"));
+    assert!(health(&world, &observed).ends_with("«by a user»"));
     assert_eq!(world.dry_run_with(&observed).0.actions, []);
 
     valid.created = Some(world.now());

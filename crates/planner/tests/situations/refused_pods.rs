@@ -110,7 +110,7 @@ fn refusal_is_quoted_unless_it_may_be_secret(
     let open = message(Source::ConfigMap, kind, status.clone());
     assert!(open.starts_with(&format!("{kind} n/a has")), "{open}");
     assert_eq!(
-        open.ends_with(&format!("cannot create a Pod: {REFUSAL}")),
+        open.ends_with(&format!("cannot create a Pod: «{REFUSAL}»")),
         is_refused,
         "{open}"
     );

@@ -67,7 +67,7 @@ pub async fn bundle_has_no_secret(env: &TestEnv) -> Result<()> {
         READY_TIMEOUT,
         || async {
             let all = kubectl(env, "-n bundle get guestclusters,events -o json").await?;
-            let quotes = ["| MARKER", "last output: MARKER", "AddonFailed"];
+            let quotes = ["| «MARKER", "last output: «MARKER", "AddonFailed"];
             Ok(quotes.iter().all(|text| all.contains(text)).then_some(()))
         },
     )

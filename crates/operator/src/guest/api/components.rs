@@ -1,5 +1,6 @@
 //! Finds a system component of the guest that does not start.
 
+use guestcluster_api::quoted::quote;
 use guestcluster_planner::observed::Guest;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
 use kube::api::{ListParams, LogParams, ObjectMeta};
@@ -80,7 +81,12 @@ impl GuestApi<'_> {
                 .into_iter()
                 .find(|event| event.reason.as_deref() == Some("FailedCreate"));
             failure = rejected
-                .and_then(|event| Some(format!("Guest DaemonSet {FLANNEL}: {}", event.message?)))
+                .and_then(|event| {
+                    Some(format!(
+                        "Guest DaemonSet {FLANNEL}: {}",
+                        quote(&event.message?)
+                    ))
+                })
                 .map(|cause| Failure::new(&cause, ""));
         }
         Ok(failure)
@@ -128,7 +134,7 @@ impl GuestApi<'_> {
             .with_timeout(format!("read the log of {pod}"), api.logs(&pod, &params))
             .await;
         let log = log
-            .map(|line| format!(": {}", line.trim()))
+            .map(|line| format!(": {}", quote(line.trim())))
             .unwrap_or_default();
         let cause = format!("Guest Pod {namespace}/{pod} {cause}");
         Ok(Some(Failure::new(&cause, &log)))
@@ -142,7 +148,12 @@ fn cause(container: &ContainerStatus) -> Option<String> {
         Some(waiting) if waiting.reason.as_deref() == Some("CrashLoopBackOff") => {
             container.last_state.as_ref()?
         }
-        Some(waiting) => return Some(format!("cannot start: {}", waiting.message.as_ref()?)),
+        Some(waiting) => {
+            return Some(format!(
+                "cannot start: {}",
+                quote(waiting.message.as_ref()?)
+            ));
+        }
         None => state,
     };
     let code = exited.terminated.as_ref()?.exit_code;
@@ -164,9 +175,9 @@ mod tests {
     use crate::guest::api::Connection;
 
     #[rstest]
-    #[case::crash(json!({ "reason": "CrashLoopBackOff" }), "Guest Pod kube-flannel/p exited with code 1: no br_netfilter")]
-    #[case::pull(json!({ "message": "no such image" }), "Guest Pod kube-flannel/p cannot start: no such image")]
-    #[case::rejected(json!({ "reason": "PodInitializing" }), "Guest DaemonSet kube-flannel: denied")]
+    #[case::crash(json!({ "reason": "CrashLoopBackOff" }), "Guest Pod kube-flannel/p exited with code 1: «no br_netfilter»")]
+    #[case::pull(json!({ "message": "no such image" }), "Guest Pod kube-flannel/p cannot start: «no such image»")]
+    #[case::rejected(json!({ "reason": "PodInitializing" }), "Guest DaemonSet kube-flannel: «denied»")]
     #[tokio::test]
     async fn quotes_the_component(#[case] waiting: Value, #[case] expected: &str) {
         let container = json!({ "state": { "waiting": waiting }, "lastState": { "terminated": { "exitCode": 1 } } });

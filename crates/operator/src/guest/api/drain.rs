@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::labels;
+use guestcluster_api::quoted::quote;
 use guestcluster_planner::observed::{GuestNode, GuestPod};
 use guestcluster_planner::time::after;
 use guestcluster_shell::error::{Class, Classify, Error as CallError};
@@ -208,7 +209,7 @@ fn denial_message(status: &kube::core::Status) -> String {
     let causes = status.details.iter().flat_map(|details| &details.causes);
     let messages: Vec<&str> = causes.map(|cause| cause.message.as_str()).collect();
     if messages.is_empty() {
-        status.message.clone()
+        quote(&status.message)
     } else {
         messages.join("; ")
     }

@@ -1,5 +1,6 @@
 //! Says why a machine is not ready.
 
+use guestcluster_api::quoted::quote;
 use guestcluster_bootstrap::console;
 use k8s_openapi::jiff::SignedDuration;
 
@@ -36,17 +37,36 @@ impl MachineView<'_> {
             .or_else(|| self.instance.and_then(|i| i.unschedulable.as_deref()))
             .or_else(|| self.instance?.warning.as_deref())
             .or_else(|| status.filter(|status| ERROR_STATUSES.contains(status)))
-            .or_else(|| self.exited_component())
-            .or_else(|| self.overdue_wait())
-            .or_else(|| self.node.and_then(|node| node.trouble.as_deref()))
-            .or(self
-                .awaits_kubelet()
-                .then_some("its kubelet has not reported since the restart"))
-            .or_else(|| self.console.iter().find_map(|line| console::warning(line)))
-            .or(self
-                .never_started
-                .then_some("the spec changed before it started"))
             .map(str::to_owned)
+            .or_else(|| self.problem_inside())
+            .or_else(|| {
+                self.never_started
+                    .then(|| "the spec changed before it started".to_owned())
+            })
+    }
+
+    /// Returns what the machine itself reports.
+    fn problem_inside(&self) -> Option<String> {
+        let warning = || self.console.iter().find_map(|line| console::warning(line));
+        self.exited_component()
+            .or_else(|| self.overdue_wait())
+            .map(console::mark_cause)
+            .or_else(|| self.node?.trouble.as_deref().map(quote))
+            .or_else(|| {
+                self.awaits_kubelet()
+                    .then(|| "its kubelet has not reported since the restart".to_owned())
+            })
+            .or_else(|| warning().map(console::mark_cause))
+    }
+
+    /// Returns the node settings that did not take effect.
+    pub(crate) fn settings_warning(&self) -> Option<String> {
+        let warnings = self
+            .console
+            .iter()
+            .filter(|line| console::warning(line).is_some());
+        let marked: Vec<_> = warnings.map(|line| console::mark_line(line)).collect();
+        console::settings_warning(&marked)
     }
 
     /// Describes the phase and any problem, such as `prod-cp-1 is creating (ErrImagePull)`.
@@ -85,6 +105,8 @@ impl MachineView<'_> {
             remaining -= line.len();
             fits || console::warning(line).is_some()
         });
-        kept.cloned().collect::<Vec<_>>().join("\n")
+        kept.map(|line| console::mark_line(line))
+            .collect::<Vec<_>>()
+            .join("\n")
     }
 }

@@ -1,5 +1,6 @@
 //! Finds out why a workload's controller cannot create Pods: Pod Security, a quota or a webhook.
 
+use guestcluster_api::quoted::quote;
 use serde_json::Value;
 
 use super::guest_objects::GuestObjects;
@@ -21,14 +22,14 @@ pub(super) async fn explain(
         return Some(state);
     };
     let cause = if matches!(source, Source::Secret(..)) {
-        "for the cause, which may be secret, see the FailedCreate Events"
+        "for the cause, which may be secret, see the FailedCreate Events".to_owned()
     } else {
         // Each attempt has another Pod name, which would cause a status write.
         let markers = ["\" is forbidden: ", "\" is invalid: ", "Error creating: "];
         let split = markers
             .into_iter()
             .find_map(|marker| refusal.split_once(marker));
-        split.map_or(&*refusal, |(_, cause)| cause)
+        quote(split.map_or(&*refusal, |(_, cause)| cause))
     };
     Some(format!("{state}, and cannot create a Pod: {cause}"))
 }

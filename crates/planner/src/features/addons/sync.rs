@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::labels::ADDON_NAME;
+use guestcluster_api::quoted::quote;
 use guestcluster_api::status::{AddonPhase, AddonStatus};
 use kube::core::Status;
 
@@ -354,7 +355,7 @@ fn describe<C: GuestObjects>(
                 words.join(" ")
             )
         }
-        Some(status) => status.message.clone(),
+        Some(status) => quote(&status.message),
     };
     format!("cannot {verb} {id}: {cause}")
 }

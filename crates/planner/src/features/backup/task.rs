@@ -3,6 +3,7 @@
 use guestcluster_api::backup::{
     BackupPhase, EarlierFile, GuestClusterBackupStatus, Rehearsal, TAKEN,
 };
+use guestcluster_api::quoted::quote;
 use guestcluster_api::{ConditionType, GuestClusterBackup, PodFailure, labels};
 use k8s_openapi::api::core::v1::{ContainerState, Pod, PodStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -148,7 +149,13 @@ pub fn outcome(status: &PodStatus) -> Option<Outcome> {
                         exit.exit_code
                     )
                 },
-                str::to_owned,
+                |line| {
+                    if is_own_error(name, exit.exit_code, line) {
+                        line.to_owned()
+                    } else {
+                        quote(line)
+                    }
+                },
             )
         });
     let eviction = status
@@ -156,6 +163,13 @@ pub fn outcome(status: &PodStatus) -> Option<Outcome> {
         .clone()
         .filter(|_| status.phase.as_deref() == Some("Failed"));
     eviction.or(crash).map(Err)
+}
+
+/// The other containers run etcd's programs, whose message is the end of their log.
+fn is_own_error(container: &str, exit_code: i32, message: &str) -> bool {
+    container == MAIN
+        || exit_code == PodFailure::Other as i32
+        || PodFailure::of(exit_code, message) != PodFailure::Other
 }
 
 /// Returns the kind of a Pod's failure, if a container has failed.

@@ -2,6 +2,7 @@
 //!
 //! Names and addresses come from the infrastructure cluster, because a kubelet can put any into its Node.
 
+use guestcluster_api::quoted::quote;
 use guestcluster_pki::SubjectAltName;
 
 use crate::facts::Context;
@@ -74,7 +75,9 @@ pub(crate) fn denial(machine: &MachineView<'_>, requests: &[CertificateRequest])
     let latest = own
         .max_by_key(|request| (request.created, request.approved))
         .filter(|request| !request.approved)?;
-    latest.denial.clone().or_else(|| objection(machine, latest))
+    // Our own objection comes back as the denial, and must not change the message then.
+    let cause = latest.denial.clone().or_else(|| objection(machine, latest));
+    cause.as_deref().map(quote)
 }
 
 /// The signer checks the usages.
@@ -91,7 +94,8 @@ fn objection(machine: &MachineView<'_>, request: &CertificateRequest) -> Option<
     Some(
         match identity.names.iter().find(|san| !has(machine, san))? {
             SubjectAltName::Dns(host) => {
-                format!("{name} asks for the name {host:.253}, which is not its own")
+                let host = quote(&format!("{host:.253}"));
+                format!("{name} asks for the name {host}, which is not its own")
             }
             SubjectAltName::Ip(ip) => {
                 format!("{name} asks for the address {ip}, which is not its own")

@@ -172,7 +172,7 @@ impl Step<'_> {
                     .extend(bake::contents(&builder.console));
                 return store(image, &record, "stopping the builder");
             }
-            Boot::Failed { step, .. } => return self.fail(image, &step),
+            Boot::Failed { step, .. } => return self.fail(image, &console::mark_cause(&step)),
             Boot::Running { step } => step,
             Boot::Silent | Boot::Restarted => "starting the builder".to_owned(),
         };

@@ -72,7 +72,7 @@ fn failed_first_machine_brings_back_the_old_ones() {
     finish(&mut world, Failed, &OLD);
     assert_reports(
         &mut world,
-        "the old control plane was started again: no tool",
+        "the old control plane was started again: «no tool»",
     );
 }
 

@@ -1,8 +1,9 @@
 //! Reports a restore that cannot finish, and leaves the guest as it was.
 
 use guestcluster_api::Reason;
+use guestcluster_api::quoted::quote;
 use guestcluster_api::restore::{Edit, RestorePhase, RestoreStatus};
-use guestcluster_bootstrap::console::Boot;
+use guestcluster_bootstrap::console::{Boot, mark_cause};
 use k8s_openapi::jiff::SignedDuration;
 
 use super::Restore;
@@ -26,9 +27,12 @@ impl Restore<'_> {
             return None;
         };
         let message = format!(
-            "bootstrap of {} failed ({step}), so the old control plane was started again: {}",
+            "bootstrap of {} failed ({}), so the old control plane was started again: {}",
             machine.name,
-            output.last().map_or("no output", String::as_str)
+            mark_cause(&step),
+            output
+                .last()
+                .map_or_else(|| "no output".to_owned(), |line| quote(line))
         );
         Some(self.fail_in(RestorePhase::Cancelling, &message))
     }
