@@ -11,19 +11,22 @@ permissions:
 concurrency:
   group: full-${{ github.ref }}
 
-env:
-  # `cargo xtask test --full --list` prints how many are needed. Fewer only take longer.
-  SHARDS: 30
-
 jobs:
   shards:
     runs-on: ubuntu-24.04
-    timeout-minutes: 5
+    timeout-minutes: 20
     outputs:
       list: ${{ steps.shards.outputs.list }}
     steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
       - id: shards
-        run: echo "list=[$(seq --separator=, --format="\"%g/$SHARDS\"" "$SHARDS")]" >>"$GITHUB_OUTPUT"
+        shell: bash
+        run: |
+          count=$(cargo xtask test --full --list | sed -n 's/^shards: //p')
+          list=$(seq --separator=, --format="\"%g/$count\"" "$count")
+          echo "list=[$list]" >>"$GITHUB_OUTPUT"
 
   test:
     needs: shards

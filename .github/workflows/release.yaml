@@ -49,6 +49,10 @@ jobs:
       options: --privileged
     steps:
       - uses: actions/checkout@v5
+        with:
+          # `dist` finds the stale test jobs in the history.
+          fetch-depth: 0
+      - run: git config --global safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-go@v6
         with:
           go-version: "1.26"

@@ -5,9 +5,8 @@ use std::process::{Command, ExitCode};
 use anyhow::Result;
 use clap::Args;
 
+use crate::build;
 use crate::project::Project;
-use crate::tally::Tally;
-use crate::{build, process};
 
 /// Injects operator faults (crashes, rejected requests, timeouts, stale watches, freezes) at the
 /// API writes of a guest's life cycle. Uses a real infrastructure cluster with fake guests. Prints
@@ -29,9 +28,8 @@ pub struct Options {
 
 /// Runs the subcommand.
 pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
-    let mut command = command(project)?;
+    let mut command = command(project, &options.infra)?;
     command.args(&options.columns);
-    command.args(["--infra", &options.infra]);
     for (enabled, flag) in [(options.full, "--full"), (options.keep, "--keep")] {
         command.args(enabled.then_some(flag));
     }
@@ -43,14 +41,10 @@ pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
     })
 }
 
-/// Runs the short crash tests for `cargo xtask test` and counts the results.
-pub fn run_and_tally(project: &Project, infra: &str) -> Result<Tally> {
-    process::follow_tests(command(project)?.args(["--infra", infra]))
-}
-
-fn command(project: &Project) -> Result<Command> {
+/// Builds the crash tests and the operator.
+pub fn command(project: &Project, infra: &str) -> Result<Command> {
     let mut command = Command::new(build::crash(project)?);
-    command.current_dir(project.root());
+    command.current_dir(project.root()).args(["--infra", infra]);
     command.arg("--operator").arg(build::dev_operator(project)?);
     Ok(command)
 }

@@ -15,7 +15,7 @@ use guestcluster_infra::real_hosts::images::write_operator;
 use guestcluster_infra::static_binary;
 
 use crate::project::Project;
-use crate::{operator, process};
+use crate::{operator, process, test};
 use chart::Helm;
 use plugin::{PLUGIN, copy_executable};
 use reference::ImageReference;
@@ -28,7 +28,7 @@ const CHECKSUMS: &str = "SHA256SUMS";
 const SBOM: &str = "sbom.cdx.json";
 
 /// Writes the operator's OCI image archive, the chart package, install.yaml, the kubectl plugin, an
-/// SBOM and their checksums. Needs no container engine.
+/// SBOM and their checksums, and names the stale test jobs. Needs no container engine.
 #[derive(Args)]
 pub struct Options {
     /// Where you will push the image; the chart and install.yaml refer to it. The default tag is the
@@ -67,6 +67,7 @@ pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
     let removed = fs::remove_dir_all(&staging);
     result?;
     removed.with_context(|| format!("remove {}", staging.display()))?;
+    test::stale::warn(project);
     Ok(ExitCode::SUCCESS)
 }
 

@@ -1,15 +1,14 @@
 //! `cargo xtask e2e`: the end-to-end suite.
 
 use std::path::PathBuf;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 
 use anyhow::Result;
 use clap::Args;
 use guestcluster_infra::real_hosts::RealHostOptions;
 
+use crate::build;
 use crate::project::Project;
-use crate::tally::Tally;
-use crate::{build, process};
 
 /// Runs end-to-end tests on the local infrastructure, starting it if needed and leaving it up. Ends
 /// with `N passed, N failed, N skipped`. Needs root.
@@ -69,22 +68,10 @@ pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
     })
 }
 
-/// Runs groups for `cargo xtask test` and counts their scenarios.
-pub fn run_and_tally(
-    project: &Project,
-    infra: &str,
-    names: &[String],
-    full: bool,
-    real: &RealHostOptions,
-) -> Result<Tally> {
+/// Builds the suite and the operator for `cargo xtask test`.
+pub fn command(project: &Project, infra: &str) -> Result<Command> {
     let mut command = project.command(build::e2e(project)?);
-    command
-        .args(["--infra", infra])
-        .args(names)
-        .args(real.flags());
+    command.args(["--infra", infra]);
     command.arg("--operator").arg(build::dev_operator(project)?);
-    if full {
-        command.arg("--full");
-    }
-    process::follow_tests(&mut command)
+    Ok(command)
 }

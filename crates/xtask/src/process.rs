@@ -1,11 +1,17 @@
 //! Helpers for running subprocesses.
 
-use std::io::{BufRead, BufReader, Write};
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::process::{Command, Stdio};
+use std::sync::mpsc;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
 use crate::tally::Tally;
+
+/// How long to wait for the end of stderr, which a leaked process may hold open.
+const STDERR_GRACE: Duration = Duration::from_secs(2);
 
 /// Prints a heading to stderr, keeping stdout for results.
 pub fn announce(message: &str) {
@@ -64,32 +70,54 @@ pub fn output(command: &mut Command) -> Result<String> {
         .with_context(|| format!("decode the output of `{}`", command_line(command)))
 }
 
-/// Runs a command, echoing its stdout and passing each line to `line`. Returns whether it
-/// succeeded.
-pub fn follow(command: &mut Command, mut line: impl FnMut(&str)) -> Result<bool> {
-    let description = command_line(command);
-    let mut child = command
-        .stdout(Stdio::piped())
-        .spawn()
-        .with_context(|| format!("start `{description}`"))?;
-    if let Some(stdout) = child.stdout.take() {
-        for read in BufReader::new(stdout).split(b'\n') {
-            let read = read.with_context(|| format!("read the output of `{description}`"))?;
-            let text = String::from_utf8_lossy(&read);
-            writeln!(std::io::stdout(), "{text}")?;
-            line(&text);
+/// Copies each line of `from` to `to` and the log, and passes it to `line`.
+fn echo(
+    from: impl Read,
+    mut to: impl Write,
+    log: Option<&File>,
+    mut line: impl FnMut(&str),
+) -> io::Result<()> {
+    for read in BufReader::new(from).split(b'\n') {
+        let mut read = read?;
+        line(&String::from_utf8_lossy(&read));
+        read.push(b'\n');
+        if let Some(mut log) = log {
+            log.write_all(&read)?;
         }
+        to.write_all(&read)?;
     }
-    Ok(child
-        .wait()
-        .with_context(|| format!("wait for `{description}`"))?
-        .success())
+    Ok(())
 }
 
-/// Runs a test command, echoing its output and counting the results.
-pub fn follow_tests(command: &mut Command) -> Result<Tally> {
+/// Runs a command, echoing its output and passing each line of stdout to `line`. Returns whether it
+/// succeeded.
+fn follow(command: &mut Command, log: Option<&File>, line: impl FnMut(&str)) -> io::Result<bool> {
+    if let Some(mut log) = log {
+        // Includes the variables, and so the seed.
+        writeln!(log, "{command:?}")?;
+        command.stderr(Stdio::piped());
+    }
+    let mut child = command.stdout(Stdio::piped()).spawn()?;
+    let (copied, end_of_stderr) = mpsc::channel();
+    let (stderr, copy) = (child.stderr.take(), log.map(File::try_clone).transpose()?);
+    std::thread::spawn(move || {
+        copied.send(stderr.map_or(Ok(()), |from| {
+            echo(from, io::stderr(), copy.as_ref(), |_| {})
+        }))
+    });
+    if let Some(stdout) = child.stdout.take() {
+        echo(stdout, io::stdout(), log, line)?;
+    }
+    let status = child.wait()?;
+    end_of_stderr.recv_timeout(STDERR_GRACE).unwrap_or(Ok(()))?;
+    Ok(status.success())
+}
+
+/// Runs a test command, echoing and logging its output and counting the results.
+pub fn follow_tests(command: &mut Command, log: Option<&File>) -> Result<Tally> {
     let mut tally = Tally::default();
-    let succeeded = follow(command, |line| tally.read(line))?;
+    let succeeded = follow(command, log, |line| tally.read(line))
+        .with_context(|| format!("run `{}`", command_line(command)))?;
     // A compile error or crash reports no failed test, but must still count as a failure.
     if !succeeded && tally.failed == 0 {
         tally += Tally::failure(format!("`{}`", command_line(command)));

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::AddAssign;
 
+const LIBTEST_SUMMARY: &str = "test result: ";
+
 /// Test results. Displays as a list of failures followed by `N passed, N failed, N skipped`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Tally {
@@ -15,6 +17,8 @@ pub struct Tally {
     failures: Vec<String>,
     /// Tests that did not run.
     skipped: u64,
+    /// Whether an e2e scenario was among them.
+    skipped_scenario: bool,
     /// Name and prerequisite of each skipped test that is marked `needs …`.
     waiting: Vec<(String, String)>,
 }
@@ -29,10 +33,28 @@ impl Tally {
         }
     }
 
+    /// Counts a job that could not run as a failure.
+    pub fn of(job: &str, result: anyhow::Result<Self>) -> Self {
+        result.unwrap_or_else(|error| Self::failure(format!("{job} could not run: {error:#}")))
+    }
+
+    /// Why these results are not a pass. An ignored crate test without a prerequisite does not
+    /// count: it is a benchmark, or another test starts it.
+    pub fn shortfall(&self) -> Option<&'static str> {
+        if self.failed > 0 {
+            Some("failed")
+        } else if self.skipped_scenario || !self.waiting.is_empty() {
+            Some("skipped tests")
+        } else {
+            (self.passed == 0).then_some("ran no test")
+        }
+    }
+
     /// Records a line of output: a libtest or e2e summary, a failure, or a skipped test.
     pub fn read(&mut self, line: &str) {
         if let Some((passed, failed, skipped)) = counts(line) {
             self.skipped += skipped;
+            self.skipped_scenario |= skipped > 0 && !line.starts_with(LIBTEST_SUMMARY);
             self.passed += passed;
             self.failed += failed;
         }
@@ -59,7 +81,7 @@ impl Tally {
 
 /// Parses (passed, failed, skipped) from a summary line.
 fn counts(line: &str) -> Option<(u64, u64, u64)> {
-    let (counts, separator, skipped) = match line.strip_prefix("test result: ") {
+    let (counts, separator, skipped) = match line.strip_prefix(LIBTEST_SUMMARY) {
         Some(rest) => (rest.split_once(". ")?.1, ';', " ignored"),
         None => (line, ',', " skipped"),
     };
@@ -83,6 +105,7 @@ impl AddAssign for Tally {
         self.passed += other.passed;
         self.failed += other.failed;
         self.skipped += other.skipped;
+        self.skipped_scenario |= other.skipped_scenario;
         self.waiting.extend(other.waiting);
         self.failures.extend(other.failures);
     }
@@ -107,6 +130,25 @@ impl fmt::Display for Tally {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_skipped_test_is_not_a_pass() {
+        let libtest = |reason| {
+            format!("test a ... ignored, {reason}\ntest result: ok. 1 passed; 0 failed; 1 ignored")
+        };
+        for (output, shortfall) in [
+            ("2 passed, 0 failed, 0 skipped", None),
+            ("2 passed, 0 failed, 1 skipped", Some("skipped tests")),
+            ("2 passed, 1 failed, 1 skipped", Some("failed")),
+            ("", Some("ran no test")),
+            (&libtest("needs root"), Some("skipped tests")),
+            (&libtest("started by b"), None),
+        ] {
+            let mut tally = Tally::default();
+            output.lines().for_each(|line| tally.read(line));
+            assert_eq!(tally.shortfall(), shortfall, "{output}");
+        }
+    }
 
     #[test]
     fn take_waiting_reduces_skipped_count() {

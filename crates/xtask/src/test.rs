@@ -1,87 +1,82 @@
-//! `cargo xtask test`: the CI tests, or everything in shards.
+//! `cargo xtask test`: the CI tests, or the jobs of the full run.
 
+mod checkout;
 mod crates;
+mod jobs;
+mod record;
+mod runner;
 mod shard;
+pub mod stale;
 
 use std::process::ExitCode;
 
-use anyhow::{Context, Result};
-use clap::Args;
+use anyhow::{Result, ensure};
+use clap::{ArgGroup, Args};
 use guestcluster_infra::real_hosts::RealHostOptions;
-use guestcluster_infra::up;
 
+use crate::e2e;
 use crate::project::Project;
 use crate::tally::Tally;
-use crate::{build, crash, e2e, process};
+use record::Record;
+use runner::{INFRA, Runner};
 use shard::Shard;
-
-/// The tests use a local infrastructure of their own, so a developer's stays untouched.
-const INFRA: &str = "test";
-/// Estimated durations of the jobs other than e2e groups.
-const CRATES_MINUTES: u32 = 15;
-const SLOW_MINUTES: u32 = 20;
-const CRASH_MINUTES: u32 = 15;
 
 /// Runs the tests of all crates and the e2e group `smoke`. The last line is
 /// `N passed, N failed, N skipped`. Needs root.
 #[derive(Args)]
-#[command(mut_group("real-hosts", |group| group.requires("full")))]
+#[command(group = ArgGroup::new("jobs").args(["full", "stale", "job"]))]
+#[command(mut_group("real-hosts", |group| group.requires("jobs")))]
 pub struct Options {
-    /// Also run all other e2e scenarios, the crash tables, the largest model checks, the tests that
-    /// boot machines, and the kubeadm of older Kubernetes minors. Takes hours unless sharded.
+    /// Run every job of tests/jobs.txt, and record passes in tests/last-passed.tsv. Takes hours
+    /// unless sharded.
     #[arg(long)]
     full: bool,
     /// Run only shard K of N, counted from 1.
-    #[arg(long, value_name = "K/N", requires = "full")]
+    #[arg(long, value_name = "K/N", requires = "full", conflicts_with_all = ["stale", "job"])]
     shard: Option<Shard>,
-    /// Print the jobs of --full with their estimated minutes, and run nothing.
-    #[arg(long, requires = "full")]
+    /// Run and record this job of --full; may be repeated.
+    #[arg(long, value_name = "JOB")]
+    job: Vec<String>,
+    #[command(flatten)]
+    stale: stale::StaleOptions,
+    /// Print the selected jobs with their minutes, and run nothing.
+    #[arg(long, requires = "jobs")]
     list: bool,
     /// Run only the tests of the crates.
-    #[arg(long, conflicts_with = "full")]
+    #[arg(long, conflicts_with = "jobs")]
     no_e2e: bool,
     #[command(flatten)]
     real: RealHostOptions,
 }
 
-/// Tests that depend on no other job.
-#[derive(Debug)]
-enum Job {
-    Crates,
-    SlowTests(usize),
-    E2e(Vec<String>),
-    CrashTables,
-}
-
 /// Runs the subcommand.
 pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
-    let jobs = if options.full {
-        let jobs = full_jobs(project, options.shard)?;
-        for (minutes, job) in &jobs {
-            println!("{minutes:3} min  {job:?}");
-        }
-        jobs.into_iter().map(|(_, job)| job).collect()
-    } else if options.no_e2e {
-        vec![Job::Crates]
-    } else {
-        vec![Job::Crates, Job::E2e(vec!["smoke".to_owned()])]
-    };
+    let known = jobs::read(project)?;
+    for job in options.job.iter().chain(&options.stale.skip) {
+        ensure!(
+            known.contains(job),
+            "unknown job {job:?}; see --full --list"
+        );
+    }
     if options.list {
+        list(project, options)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let mut tally = Tally::default();
-    for job in jobs {
-        let outcome = match &job {
-            Job::Crates => crates::run(project, options.full),
-            Job::SlowTests(index) => crates::run_slow(project, *index),
-            Job::E2e(names) => {
-                isolated(|| e2e::run_and_tally(project, INFRA, names, options.full, &options.real))
-            }
-            Job::CrashTables => isolated(|| crash::run_and_tally(project, INFRA)),
-        };
-        tally += outcome
-            .unwrap_or_else(|error| Tally::failure(format!("{job:?} could not run: {error:#}")));
-    }
+    let tally = if options.stale.enabled {
+        let mut runner = Runner::new(project, &options.real)?;
+        let result = stale::run(project, &options.stale, &mut runner);
+        runner.finish(result)
+    } else if options.full || !options.job.is_empty() {
+        let mut runner = Runner::new(project, &options.real)?;
+        let jobs = selected(project, options)?;
+        let result = jobs.iter().try_for_each(|(_, job)| {
+            let built = runner.build(job)?;
+            runner.run(built)
+        });
+        runner.finish(result)
+    } else {
+        ci(project, options)
+    };
     println!("{tally}");
     Ok(if tally.failed == 0 {
         ExitCode::SUCCESS
@@ -90,36 +85,47 @@ pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
     })
 }
 
-/// The jobs of `--full`, or of one shard of it, with their estimated minutes.
-fn full_jobs(project: &Project, shard: Option<Shard>) -> Result<Vec<(u32, Job)>> {
-    let mut jobs = vec![(CRATES_MINUTES, Job::Crates)];
-    jobs.extend((0..crates::SLOW_JOBS).map(|index| (SLOW_MINUTES, Job::SlowTests(index))));
-    let mut suite = project.command(build::e2e(project)?);
-    for line in process::output(suite.args(["--list", "--parts", "--full"]))?.lines() {
-        let (minutes, names) = line
-            .split_once(' ')
-            .context("an e2e part has no scenario")?;
-        jobs.push((
-            minutes.parse()?,
-            Job::E2e(names.split(' ').map(str::to_owned).collect()),
-        ));
+fn ci(project: &Project, options: &Options) -> Tally {
+    let crates =
+        crates::build(project).and_then(|ignored| crates::run(project, ignored, false, None));
+    let mut tally = Tally::of("crates", crates);
+    if !options.no_e2e {
+        let smoke = e2e::command(project, INFRA)
+            .and_then(|mut suite| runner::isolated(suite.arg("smoke"), None));
+        tally += Tally::of("smoke", smoke);
     }
-    jobs.push((CRASH_MINUTES, Job::CrashTables));
-    let needed = shard::needed(&jobs);
-    process::announce(&format!(
-        "use at least {needed} shards to stay within 30 minutes each"
-    ));
-    Ok(match shard {
-        Some(shard) => shard.select(jobs),
-        None => jobs,
+    tally
+}
+
+/// The jobs of `--full`, `--shard` or `--job`, with their minutes.
+fn selected(project: &Project, options: &Options) -> Result<Vec<(u32, String)>> {
+    let names = if options.full {
+        jobs::read(project)?
+    } else {
+        options.job.clone()
+    };
+    // The passes of one shard must not move the jobs of the next.
+    let committed = options
+        .shard
+        .and_then(|_| checkout::committed_record(project));
+    let record = committed.map_or_else(|| Record::read(project), |text| text.parse())?;
+    let jobs = names.into_iter().map(|job| (record.minutes(&job), job));
+    Ok(match options.shard {
+        Some(shard) => shard.select(jobs.collect()),
+        None => jobs.collect(),
     })
 }
 
-/// Gives a job a fresh infrastructure, so that its result does not depend on the rest of its shard.
-fn isolated(job: impl FnOnce() -> Result<Tally>) -> Result<Tally> {
-    let runtime = tokio::runtime::Runtime::new()?;
-    runtime.block_on(up::down(INFRA))?;
-    let tally = job();
-    runtime.block_on(up::down(INFRA))?;
-    tally
+fn list(project: &Project, options: &Options) -> Result<()> {
+    if options.stale.enabled {
+        return stale::list(project, &options.stale);
+    }
+    let (jobs, record) = (selected(project, options)?, Record::read(project)?);
+    for (_, job) in &jobs {
+        println!("{}", record.describe(job));
+    }
+    println!("minutes: {}", jobs.iter().map(|job| job.0).sum::<u32>());
+    // The weekly workflow reads this line.
+    println!("shards: {}", shard::needed(&jobs));
+    Ok(())
 }

@@ -13,7 +13,6 @@ use guestcluster_infra::real_hosts::RealHostOptions;
 use guestcluster_infra::up::{Infra, UpOptions, down, up};
 
 /// Runs groups of end-to-end scenarios and ends with `N passed, N failed, N skipped`.
-#[expect(clippy::struct_excessive_bools, reason = "command-line flags")]
 #[derive(Parser)]
 struct Arguments {
     /// Groups, or single scenarios as GROUP/SCENARIO; all groups if none is named.
@@ -21,9 +20,6 @@ struct Arguments {
     /// List the scenarios and run none.
     #[arg(long)]
     list: bool,
-    /// With --list: one line per independent part, with its estimated minutes and its scenarios.
-    #[arg(long, requires = "list")]
-    parts: bool,
     /// The operator's static binary, for the local infrastructure.
     #[arg(long, required_unless_present_any = ["list", "kubeconfig"])]
     operator: Option<PathBuf>,
@@ -57,12 +53,8 @@ async fn main() -> anyhow::Result<ExitCode> {
     let arguments = Arguments::parse();
     let groups = suite::select(&arguments.names, arguments.full)?;
     if arguments.list {
-        for part in groups.iter().flat_map(Group::parts) {
-            if arguments.parts {
-                println!("{} {}", part.minutes, part.names.join(" "));
-            } else {
-                println!("{}", part.names.join("\n"));
-            }
+        for name in groups.iter().flat_map(Group::names) {
+            println!("{name}");
         }
     } else if let [infra, group] = arguments.inside.as_slice() {
         let group = groups.iter().find(|known| known.name == group);

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::env::TestEnv;
 use crate::install;
-pub use group::{Group, Part};
+pub use group::Group;
 
 const THIRD_PARTY: &str = "GUESTCLUSTER_THIRD_PARTY";
 
@@ -163,9 +163,8 @@ pub fn select(names: &[String], full: bool) -> anyhow::Result<Vec<Group>> {
         .map(|name| crate::groups::current_name(name))
         .collect();
     for name in &names {
-        let is_known = |group: &Group| {
-            group.name == name || group.parts().iter().any(|part| part.names.contains(name))
-        };
+        let is_known =
+            |group: &Group| group.name == name || group.names().any(|known| known == *name);
         anyhow::ensure!(
             groups.iter().any(is_known),
             "unknown group or scenario {name:?}; see --list"

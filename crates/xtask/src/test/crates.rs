@@ -3,7 +3,7 @@
 //! libtest cannot skip a test at run time. A test with a prerequisite is therefore marked
 //! `#[ignore = "needs X"]`, and a second pass runs those whose X is available.
 
-use std::fs::Permissions;
+use std::fs::{File, Permissions};
 use std::hash::{BuildHasher, RandomState};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
@@ -20,20 +20,18 @@ use crate::tally::Tally;
 
 const TEST: [&str; 4] = ["test", "--workspace", "--locked", "--no-fail-fast"];
 /// The prerequisite of slow tests, which `--full` runs in jobs of their own.
-const TIME: &str = "time";
+pub const TIME: &str = "time";
 /// Without it, the simulations use a fixed seed.
 const SEED: &str = "PROPTEST_RNG_SEED";
-/// How many jobs share the slow tests.
-pub const SLOW_JOBS: usize = 5;
 
 /// Runs both passes side by side: the first computes, and the second often waits for its servers.
-pub fn run(project: &Project, full: bool) -> Result<Tally> {
+pub fn run(project: &Project, mut ignored: Tally, full: bool, log: Option<&File>) -> Result<Tally> {
     process::announce("tests of all crates");
-    let (mut skipped, mut second) = (skipped(project)?, project.cargo());
+    let mut second = project.cargo();
     let (mut provided, mut names) = (Vec::new(), Vec::new());
-    for need in skipped.needs() {
+    for need in ignored.needs() {
         if provide(&need, full, &mut second)? {
-            names.extend(skipped.take_waiting(&need));
+            names.extend(ignored.take_waiting(&need));
             provided.push(need);
         }
     }
@@ -52,10 +50,10 @@ pub fn run(project: &Project, full: bool) -> Result<Tally> {
     }
     let mut rest = Tally::default();
     let mut tally = tools::in_parallel(
-        || process::follow_tests(first.args(TEST)),
+        || process::follow_tests(first.args(TEST), log),
         || {
             if !names.is_empty() {
-                rest = process::follow_tests(&mut second)?;
+                rest = process::follow_tests(&mut second, log)?;
             }
             Ok(())
         },
@@ -67,19 +65,15 @@ pub fn run(project: &Project, full: bool) -> Result<Tally> {
     Ok(tally)
 }
 
-/// Runs one job's share of the slow tests. Jobs are counted from 0.
-pub fn run_slow(project: &Project, job: usize) -> Result<Tally> {
-    process::announce("slow tests");
-    let mut all = skipped(project)?.take_waiting(TIME);
-    all.sort_unstable();
-    all.dedup();
-    let names: Vec<_> = all.into_iter().skip(job).step_by(SLOW_JOBS).collect();
+/// Runs the slow tests with these names.
+pub fn run_slow(project: &Project, names: &[String], log: &File) -> Result<Tally> {
     ensure!(
         !names.is_empty(),
-        "too few tests need time: lower SLOW_JOBS"
+        "it has no test; correct {}",
+        super::jobs::FILE
     );
-    let mut tests = by_name(project.cargo(), &names);
-    process::follow_tests(tests.arg("--ignored").env(SEED, fresh_seed()))
+    let mut tests = by_name(project.cargo(), names);
+    process::follow_tests(tests.arg("--ignored").env(SEED, fresh_seed()), Some(log))
 }
 
 /// Draws and prints the seed of the property tests, unless the user repeats one.
@@ -90,7 +84,7 @@ fn fresh_seed() -> String {
 }
 
 /// Builds the tests, and finds the ignored ones without running any.
-fn skipped(project: &Project) -> Result<Tally> {
+pub fn build(project: &Project) -> Result<Tally> {
     process::run(project.cargo().args(TEST).arg("--no-run"))?;
     let list = process::output(by_name(project.cargo(), &[]).args(["--ignored", "--list"]))?;
     let ignored = list.lines().filter_map(|line| line.strip_suffix(": test"));

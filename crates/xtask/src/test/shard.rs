@@ -1,10 +1,10 @@
-//! Distributes jobs over shards by their estimated minutes.
+//! Distributes jobs over shards by their minutes.
 
 use std::cmp::Reverse;
 use std::str::FromStr;
 
 /// Minutes of tests in a shard. The rest of its 30 minutes is for compiling.
-const BUDGET: u32 = 25;
+pub const BUDGET: u32 = 25;
 
 /// One of `count` shards.
 #[derive(Clone, Copy, Debug)]

@@ -19,40 +19,21 @@ pub struct Group {
     pub(super) scenarios: Vec<Scenario>,
     pub(super) installs_operator: bool,
     pub(super) timeout: Option<Duration>,
-    minutes: u32,
-    splits: Vec<(&'static str, u32)>,
     rig: Option<fn(&mut UpOptions)>,
     prepare: Option<Prepare>,
 }
 
-/// Consecutive scenarios that depend on no earlier one. Shards are made of whole parts.
-pub struct Part {
-    /// Estimated duration.
-    pub minutes: u32,
-    /// The scenarios, as GROUP/SCENARIO.
-    pub names: Vec<String>,
-}
-
 impl Group {
-    /// A group that takes about `minutes`, up to its first [split](Self::split_at).
-    pub fn new(name: &'static str, scenarios: fn() -> Vec<Scenario>, minutes: u32) -> Self {
+    /// A group on the shared infrastructure.
+    pub fn new(name: &'static str, scenarios: fn() -> Vec<Scenario>) -> Self {
         Self {
             name,
             scenarios: scenarios(),
             installs_operator: false,
             timeout: None,
-            minutes,
-            splits: Vec::new(),
             rig: None,
             prepare: None,
         }
-    }
-
-    /// Starts a new [`Part`] of about `minutes` at `scenario`.
-    #[must_use]
-    pub fn split_at(mut self, scenario: &'static str, minutes: u32) -> Self {
-        self.splits.push((scenario, minutes));
-        self
     }
 
     /// Runs the group on a dedicated infrastructure with these options.
@@ -118,33 +99,10 @@ impl Group {
             .map_or(Ok(()), |build| build(project, progress))
     }
 
-    /// The scenarios, cut at each split.
-    pub fn parts(&self) -> Vec<Part> {
-        let mut parts: Vec<Part> = Vec::new();
-        for scenario in &self.scenarios {
-            let name = format!("{}/{}", self.name, scenario.name);
-            let split = self.splits.iter().find(|(at, _)| *at == scenario.name);
-            match (split, parts.last_mut()) {
-                (None, Some(part)) => part.names.push(name),
-                _ => parts.push(Part {
-                    minutes: split.map_or(self.minutes, |(_, minutes)| *minutes),
-                    names: vec![name],
-                }),
-            }
-        }
-        parts
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn splits_name_existing_scenarios() {
-        for group in crate::groups::all() {
-            let parts = group.parts();
-            assert_eq!(parts.len(), group.splits.len() + 1, "{}", group.name);
-            let covered: usize = parts.iter().map(|part| part.names.len()).sum();
-            assert_eq!(covered, group.scenarios.len(), "{}", group.name);
-        }
+    /// The scenarios, as GROUP/SCENARIO.
+    pub fn names(&self) -> impl Iterator<Item = String> {
+        self.scenarios
+            .iter()
+            .map(|scenario| format!("{}/{}", self.name, scenario.name))
     }
 }
