@@ -1,7 +1,7 @@
 //! Fake storage: three provisioners whose volumes are directories, and CDI 1.64 on top of them.
 //!
-//! Phases, conditions, PVC rendering and admission follow CDI's source. Not modelled: snapshots,
-//! scratch space, HTTP sources, and worker Pods on network storage.
+//! Phases, conditions, PVC rendering and admission follow CDI's source. Not modelled: scratch space,
+//! HTTP sources, worker Pods on network storage, and a clone's wait for the Pods of its source.
 //!
 //! With upstream's CDI, only the provisioners run.
 
@@ -32,6 +32,7 @@ mod profile;
 mod provisioner;
 mod pvc;
 mod registry;
+pub mod snapshots;
 mod source;
 mod status;
 mod webhook;
@@ -39,6 +40,9 @@ mod worker;
 
 /// The default StorageClass.
 pub const STORAGE_CLASS: &str = "standard";
+
+/// Where a machine on a fake host sees its hotplugged volumes, by serial, from its next boot on.
+pub const HOTPLUG_DIR: &str = "/mnt/hotplug";
 
 /// The release whose CRDs are installed and whose behaviour is faked.
 const CDI_VERSION: &str = "v1.64.0";

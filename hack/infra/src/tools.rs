@@ -141,6 +141,18 @@ pub fn ensure_gateway_crds(progress: &Progress) -> Result<PathBuf> {
         .join("gateway-crds"))
 }
 
+/// Returns a directory with the snapshot CRDs, and builds no sidecar.
+pub fn ensure_snapshot_crds(progress: &Progress) -> Result<PathBuf> {
+    const MODULE: Module = Module {
+        name: "snapshot-crds",
+        binaries: &[],
+        ..catalogue::SNAPSHOTTER
+    };
+    Ok(assemble("snapshot-api", &[&MODULE], progress)?
+        .0
+        .join(MODULE.name))
+}
+
 /// Builds the CSI sidecars unless they are cached. Returns them and the directory of the snapshot CRDs.
 pub(crate) fn ensure_csi_sidecars(progress: &Progress) -> Result<(Binaries, PathBuf)> {
     let modules = [&catalogue::CSI, &catalogue::SNAPSHOTTER];

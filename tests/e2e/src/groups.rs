@@ -76,6 +76,13 @@ pub fn all() -> Vec<Group> {
         Group::new("backup", crate::backup::scenarios)
             .prepare(crate::backup::storage::prepare)
             .timeout(20),
+        Group::new(
+            "volume-restore",
+            crate::services::volumes::restore::scenarios,
+        )
+        .installs_operator()
+        .prepare(|_, progress| guestcluster_infra::tools::ensure_snapshot_crds(progress).map(drop))
+        .timeout(25),
         // Its scenarios share one guest, and overrun a shard.
         Group::new("day-two", crate::day_two::scenarios)
             .rig(|options| options.hosts = 6)

@@ -110,7 +110,11 @@ async fn create(cluster: &Cluster<'_>, registry: &Registry) -> Result<()> {
     cluster.wait_until_healthy(1, 1).await
 }
 
-async fn guest_kubectl(cluster: &Cluster<'_>, line: &str, input: &str) -> Result<String> {
+pub(crate) async fn guest_kubectl(
+    cluster: &Cluster<'_>,
+    line: &str,
+    input: &str,
+) -> Result<String> {
     let file = tempfile::NamedTempFile::new()?;
     serde_json::to_writer(&file, &cluster.kubeconfig().await?)?;
     let line = format!("--kubeconfig={} {line}", file.path().display());

@@ -10,7 +10,7 @@ pub(crate) mod lan;
 pub(crate) mod load_balancers;
 mod mtu;
 pub(crate) mod networks;
-mod volumes;
+pub(crate) mod volumes;
 
 use std::time::Duration;
 

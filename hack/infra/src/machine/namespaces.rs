@@ -111,6 +111,7 @@ fn boot_config(
         state: state_mounts
             .into_iter()
             .chain([(resources.etcd.data(), state("etcd"))])
+            .chain(spec.volumes.iter().cloned())
             .chain(spec.shared.iter().map(|path| (path.clone(), path.clone())))
             .collect(),
         root: spec.run.join("root"),

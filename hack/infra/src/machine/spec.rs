@@ -35,6 +35,8 @@ pub struct MachineSpec {
     pub secondary_nics: Vec<SecondaryNic>,
     /// Directories and devices of the runner that the machine sees at the same path.
     pub shared: Vec<PathBuf>,
+    /// Directories of hotplugged volumes, and where the machine sees each.
+    pub volumes: Vec<(PathBuf, PathBuf)>,
     /// cloud-init data.
     pub seed: Seed,
     /// Runtime directory for the console log and boot configuration.

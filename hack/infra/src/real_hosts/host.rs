@@ -62,6 +62,7 @@ impl Booter<'_> {
             image: self.real.host_image.clone(),
             disk: dir.join("disk"),
             etcd_disk: None,
+            volumes: Vec::new(),
             secondary_nics: Vec::new(),
             shared,
             seed: Seed {

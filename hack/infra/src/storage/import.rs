@@ -18,7 +18,7 @@ use super::class::{Class, default_class};
 use super::provisioner::{SELECTED_NODE, create_volume, volume_name};
 use super::source::Source;
 use super::status::{SUCCEEDED, Status, running_since};
-use super::{DISK_FILE, REQUEUE_AFTER, Storage, profile, pvc, resource, worker};
+use super::{DISK_FILE, REQUEUE_AFTER, Storage, profile, pvc, resource, snapshots, worker};
 use crate::machine::import_image;
 use crate::node_image::{ImageFormat, NodeImage};
 use crate::process;
@@ -211,7 +211,7 @@ impl Import<'_> {
                 Content::Disk(source) => copy(&source, &disk).await?,
             }
             // CDI enlarges an imported disk, but not a clone.
-            if !matches!(self.source, Source::Pvc { .. })
+            if !matches!(self.source, Source::Pvc { .. } | Source::Snapshot { .. })
                 && let Ok(file) = File::options().write(true).open(disk.join(DISK_FILE))
             {
                 file.set_len(pvc::usable(pvc) >> 20 << 20)?;
@@ -279,6 +279,10 @@ impl Import<'_> {
         let failed = |message: &str| Err(Status::stopped(in_progress, "Error", message));
         Ok(match &self.source {
             Source::Blank => Ok(Content::Empty),
+            Source::Snapshot { namespace, name } => snapshots::open(ctx, namespace, name)
+                .await?
+                .map(Content::Disk)
+                .ok_or_else(|| Status::stopped(scheduled, "Pending", "Clone Pending")),
             Source::Unreachable(kind) => failed(&format!(
                 "Unable to connect to {kind} data source: no route to host"
             )),
@@ -356,7 +360,7 @@ async fn convert(image: &Path, disk: &Path) -> anyhow::Result<()> {
 }
 
 /// Copies a disk directory.
-async fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
+pub(super) async fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
     std::fs::create_dir_all(to)?;
     let content = from.join(".");
     let arguments = ["--archive", "--reflink=auto", "--no-target-directory"];

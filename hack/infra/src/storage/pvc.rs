@@ -22,7 +22,9 @@ pub fn render(volume: &DynamicObject, profile: &Value) -> Result<PersistentVolum
     let driver = profile["provisioner"].as_str().and_then(Driver::named);
     let has_populator = driver.is_some_and(Driver::is_csi);
     if has_populator {
-        let is_clone = desired["source"]["pvc"].is_object() || desired["sourceRef"].is_object();
+        let is_clone = desired["source"]["pvc"].is_object()
+            || desired["source"]["snapshot"].is_object()
+            || desired["sourceRef"].is_object();
         spec["dataSourceRef"] = json!({
             "apiGroup": "cdi.kubevirt.io",
             "kind": if is_clone { "VolumeCloneSource" } else { "VolumeImportSource" },

@@ -17,6 +17,10 @@ pub enum Source {
         namespace: String,
         name: String,
     },
+    Snapshot {
+        namespace: String,
+        name: String,
+    },
     Blank,
     /// A kind of source that the fake cannot reach.
     Unreachable(String),
@@ -40,6 +44,8 @@ impl Source {
             Self::Registry(registry)
         } else if let Some((namespace, name)) = reference(&source["pvc"], namespace) {
             Self::Pvc { namespace, name }
+        } else if let Some((namespace, name)) = reference(&source["snapshot"], namespace) {
+            Self::Snapshot { namespace, name }
         } else if source["blank"].is_object() {
             Self::Blank
         } else {
@@ -52,6 +58,8 @@ impl Source {
     pub fn phases(&self) -> (&'static str, &'static str) {
         if matches!(self, Self::Pvc { .. }) {
             ("CloneScheduled", "CloneInProgress")
+        } else if matches!(self, Self::Snapshot { .. }) {
+            ("CloneScheduled", "CloneFromSnapshotSourceInProgress")
         } else {
             ("ImportScheduled", "ImportInProgress")
         }

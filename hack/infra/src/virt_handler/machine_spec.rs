@@ -11,6 +11,7 @@ use super::seed::seed;
 use crate::machine::MachineSpec;
 use crate::network::{Binding, Port};
 use crate::node_image::NodeImage;
+use crate::storage::HOTPLUG_DIR;
 
 /// Reads a Secret by name and returns the value of the first matching key.
 pub type SecretReader<'a> = &'a dyn Fn(&str, &[&str]) -> Option<Vec<u8>>;
@@ -37,7 +38,13 @@ pub struct MachineInputs<'a> {
 pub fn from_vmi(vmi: &Value, inputs: &MachineInputs<'_>) -> anyhow::Result<MachineSpec> {
     let name = string_at(vmi, "/metadata/name").context("the VMI has no name")?;
     let hostname = string_at(vmi, "/spec/hostname").unwrap_or(name);
-    let mut disks = pvc_disks(vmi, inputs)?.into_iter();
+    let mut disks = pvc_disks(vmi, inputs, |_| true)?.into_iter();
+    let hotplugged = pvc_disks(vmi, inputs, |volume| {
+        volume["dataVolume"]["hotpluggable"] == true
+    })?;
+    let volumes = hotplugged
+        .into_iter()
+        .filter_map(|(dir, serial)| Some((dir, Path::new(HOTPLUG_DIR).join(serial?))));
     let (disk, _) = disks.next().context("the VMI has no PVC to boot from")?;
     Ok(MachineSpec {
         id: format!("{}.{name}", inputs.namespace),
@@ -52,6 +59,7 @@ pub fn from_vmi(vmi: &Value, inputs: &MachineInputs<'_>) -> anyhow::Result<Machi
         image: (inputs.image)(&disk)?,
         disk,
         etcd_disk: disks.find_map(|(dir, serial)| (serial == Some("etcd")).then_some(dir)),
+        volumes: volumes.collect(),
         secondary_nics: Vec::new(),
         shared: Vec::new(),
         seed: seed(vmi, hostname, inputs)?,
@@ -59,10 +67,11 @@ pub fn from_vmi(vmi: &Value, inputs: &MachineInputs<'_>) -> anyhow::Result<Machi
     })
 }
 
-/// Returns the directory and serial of each disk that is a PVC. Fails while one is unbound.
+/// Returns the directory and serial of each selected disk that is a PVC. Fails while one is unbound.
 fn pvc_disks<'a>(
     vmi: &'a Value,
     inputs: &MachineInputs<'_>,
+    select: fn(&Value) -> bool,
 ) -> anyhow::Result<Vec<(PathBuf, Option<&'a str>)>> {
     let list = |path| {
         vmi.pointer(path)
@@ -73,7 +82,7 @@ fn pvc_disks<'a>(
     let mut disks = Vec::new();
     for device in list("/spec/domain/devices/disks") {
         let volume = list("/spec/volumes").find(|volume| volume["name"] == device["name"]);
-        if let Some(pvc) = volume.and_then(pvc_name) {
+        if let Some(pvc) = volume.filter(|volume| select(volume)).and_then(pvc_name) {
             let dir = (inputs.disk)(pvc).with_context(|| format!("PVC {pvc} is not bound"))?;
             disks.push((dir, string_at(device, "/serial")));
         }

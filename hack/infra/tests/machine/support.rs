@@ -175,6 +175,7 @@ impl Rig {
             image: image(),
             disk: self.dir.join("disks").join(name),
             etcd_disk: None,
+            volumes: Vec::new(),
             secondary_nics: Vec::new(),
             shared: Vec::new(),
             seed: Seed {

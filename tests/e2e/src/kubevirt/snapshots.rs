@@ -9,6 +9,7 @@ use super::{Vm, poll};
 use crate::backup::storage;
 use crate::env::TestEnv;
 use crate::kubectl::kubectl;
+use crate::services::volumes::restore::script_pod;
 
 const NAME: &str = "data";
 const API: &str = "snapshot.storage.k8s.io";
@@ -147,20 +148,7 @@ fn claim(name: &str, size: &str, source: &Value) -> Value {
 
 /// Runs a script in a Pod, in the root of a PVC. It must succeed.
 async fn run(vm: &Vm<'_>, claim: &str, script: &str) -> Result<()> {
-    let pod = json!({
-        "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "script" },
-        "spec": {
-            "restartPolicy": "Never",
-            "tolerations": [{ "operator": "Exists" }],
-            "containers": [{
-                "name": "script", "image": "registry.local/busybox:1", "workingDir": "/data",
-                "command": ["/bin/sh", "-c", format!("{script} && sync")],
-                "volumeMounts": [{ "name": "data", "mountPath": "/data" }],
-            }],
-            "volumes": [{ "name": "data", "persistentVolumeClaim": { "claimName": claim } }],
-        },
-    });
-    apply(vm, &pod).await?;
+    apply(vm, &script_pod(claim, script)).await?;
     let what = format!("{claim}: {script}");
     let phase = vm.wait(&what, || async {
         let phase = in_guest(vm, "get pod script -o jsonpath={.status.phase}", "").await?;

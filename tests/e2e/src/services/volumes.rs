@@ -1,5 +1,7 @@
 //! PersistentVolumes. The driver's images are unavailable, so the scenarios make its API calls
-//! with its credentials. Nothing is mounted.
+//! with its credentials. Only `restore` mounts a volume.
+
+pub(crate) mod restore;
 
 use std::time::Duration;
 

@@ -1,0 +1,195 @@
+//! Group `volume-restore`: a restore with volumes on fake hosts, with real files.
+//!
+//! The scenario does the CSI driver's work: it creates and hotplugs a DataVolume, and gives the guest
+//! a PersistentVolume that finds the disk by its serial.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use guestcluster_api::labels;
+use guestcluster_api::restore::RestorePhase;
+use guestcluster_infra::progress::Progress;
+use guestcluster_infra::storage::{HOTPLUG_DIR, snapshots};
+use guestcluster_infra::tools::ensure_snapshot_crds;
+use serde_json::{Value, json};
+
+use super::{Driver, NAMESPACE, worker};
+use crate::backup::{restore, storage};
+use crate::cluster::Cluster;
+use crate::env::TestEnv;
+use crate::kubectl::{apply, kubectl};
+use crate::security::guest_kubectl;
+use crate::suite::Scenario;
+use crate::wait::until;
+use crate::{install, scenario};
+
+const TIMEOUT: Duration = Duration::from_secs(240);
+const CLAIM: &str = "data";
+const BACKUP: &str = "with-volumes";
+/// Prints the name and checksum of every file.
+const CHECKSUMS: &str = "find . -type f | sort | xargs sha256sum";
+
+/// The scenarios, in order.
+pub fn scenarios() -> Vec<Scenario> {
+    vec![
+        scenario!(install_with_snapshots, faults, prerequisite),
+        scenario!(files_come_back, faults),
+    ]
+}
+
+/// The operator looks for the snapshot API when it starts.
+async fn install_with_snapshots(env: &TestEnv) -> Result<()> {
+    let crds = ensure_snapshot_crds(&Progress::detect())?;
+    for plural in ["classes", "contents", "s"] {
+        let file = crds.join(format!(
+            "snapshot.storage.k8s.io_volumesnapshot{plural}.yaml"
+        ));
+        env.kubectl(&["apply", "-f", &file.to_string_lossy()])
+            .await?;
+    }
+    until("the snapshot API is served", TIMEOUT, || async {
+        kubectl(env, "get volumesnapshots").await?;
+        apply(env, &snapshots::class()).await.map(Some)
+    })
+    .await?;
+    install::install_operator(env).await
+}
+
+/// A restore undoes changed, deleted and added files, and the deletion of their PVC.
+async fn files_come_back(env: &TestEnv) -> Result<()> {
+    let cluster = &Cluster::new(env, NAMESPACE, "files");
+    cluster
+        .apply(1, &json!({ "controlPlane": { "replicas": 1 } }))
+        .await?;
+    cluster.wait_until_healthy(1, 1).await?;
+    provision(cluster).await?;
+    let write = "echo old >changed && mkdir dir && head -c 4194304 /dev/urandom >dir/deleted";
+    let before = run(cluster, &format!("{write} && {CHECKSUMS}")).await?;
+    ensure!(before.lines().count() == 2, "the volume holds {before}");
+    back_up(cluster).await?;
+
+    run(cluster, "echo new >changed && rm -r dir && touch added").await?;
+    let changed = run(cluster, CHECKSUMS).await?;
+    ensure!(changed != before, "the changes did not reach the volume");
+    guest_kubectl(cluster, &format!("delete pvc {CLAIM}"), "").await?;
+
+    restore::restore(cluster, &["--backup", BACKUP, "--volumes"]).await?;
+    restore::wait_for_phase(cluster, &[RestorePhase::Completed]).await?;
+    cluster.wait_until_healthy(1, 1).await?;
+    let after = run(cluster, CHECKSUMS).await?;
+    ensure!(after == before, "the volume holds {after}, not {before}");
+
+    let copies = format!(
+        "-n {NAMESPACE} get dv,pvc -o name -l {}={}",
+        labels::DISK,
+        labels::DISK_COPY
+    );
+    until("the restore's copies are deleted", TIMEOUT, || async {
+        let left = kubectl(env, &copies).await?;
+        ensure!(left.is_empty(), "{left}");
+        Ok(Some(()))
+    })
+    .await?;
+    cluster.delete().await
+}
+
+/// Gives the guest a PVC whose data is in a DataVolume.
+async fn provision(cluster: &Cluster<'_>) -> Result<()> {
+    let (env, driver) = (cluster.env, Driver::enable(cluster).await?);
+    let (vm, volume) = (worker(cluster).await?, driver.create(1).await?);
+    driver.attach(&vm, &volume).await?;
+    let disk = cluster.infra_object(&format!("dv/{volume}")).await?;
+    let serial = disk["metadata"]["uid"].as_str().context("no UID")?;
+    let path = format!("{HOTPLUG_DIR}/{serial}");
+    // The fake virt-handler attaches disks only at boot.
+    kubectl(env, &format!("-n {NAMESPACE} delete vmi {vm} --wait=false")).await?;
+    until("the worker has the disk", TIMEOUT, || async {
+        env.exec(cluster.target(&vm), &["ls", &path])
+            .await
+            .map(Some)
+    })
+    .await?;
+    cluster.wait_until_healthy(1, 1).await?;
+
+    let node = json!({ "key": "kubernetes.io/hostname", "operator": "In", "values": [vm] });
+    let pv = json!({
+        "apiVersion": "v1", "kind": "PersistentVolume", "metadata": { "name": volume },
+        "spec": {
+            "accessModes": ["ReadWriteOnce"], "capacity": { "storage": "1Gi" },
+            "hostPath": { "path": path, "type": "Directory" },
+            "nodeAffinity": { "required": { "nodeSelectorTerms": [{ "matchExpressions": [node] }] } },
+        },
+    });
+    let pvc = json!({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": { "name": CLAIM },
+        "spec": {
+            "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } },
+            "storageClassName": "", "volumeName": volume,
+        },
+    });
+    guest_kubectl(cluster, "create -f -", &format!("{pv}\n{pvc}"))
+        .await
+        .map(drop)
+}
+
+async fn back_up(cluster: &Cluster<'_>) -> Result<()> {
+    let mut policy = storage::pvc(cluster).await?;
+    policy["volumeSnapshots"] = json!(true);
+    cluster.edit(&json!({ "backup": policy })).await?;
+    cluster.settle().await?;
+    let snapshotter = async {
+        let env = cluster.env;
+        loop {
+            snapshots::take_pending(env.client(), env.infra()?.run_dir(), NAMESPACE).await?;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    };
+    let backup = tokio::select! {
+        taken = storage::take(cluster, BACKUP) => taken,
+        failed = snapshotter => failed,
+    };
+    let volumes = json!(backup?.status.and_then(|status| status.volumes));
+    ensure!(volumes == json!({ "total": 1, "ready": 1 }), "{volumes}");
+    Ok(())
+}
+
+/// Runs a script on the PVC, and returns its output.
+async fn run(cluster: &Cluster<'_>, script: &str) -> Result<String> {
+    guest_kubectl(
+        cluster,
+        "create -f -",
+        &script_pod(CLAIM, script).to_string(),
+    )
+    .await?;
+    let (succeeded, output) = until(script, TIMEOUT, || async {
+        let status = guest_kubectl(cluster, "get pod script -o jsonpath={.status}", "").await?;
+        let status: Value = serde_json::from_str(&status)?;
+        let succeeded = status["phase"] == "Succeeded";
+        ensure!(succeeded || status["phase"] == "Failed", "{status}");
+        Ok(Some((
+            succeeded,
+            guest_kubectl(cluster, "logs script", "").await?,
+        )))
+    })
+    .await?;
+    ensure!(succeeded, "{script}: {output}");
+    guest_kubectl(cluster, "delete pod script", "").await?;
+    Ok(output)
+}
+
+/// The Pod `script`, which runs in the root of a PVC.
+pub(crate) fn script_pod(claim: &str, script: &str) -> Value {
+    json!({
+        "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "script" },
+        "spec": {
+            "restartPolicy": "Never",
+            "tolerations": [{ "operator": "Exists" }],
+            "containers": [{
+                "name": "script", "image": "registry.local/busybox:1", "workingDir": "/data",
+                "command": ["/bin/sh", "-c", format!("{script} && sync")],
+                "volumeMounts": [{ "name": "data", "mountPath": "/data" }],
+            }],
+            "volumes": [{ "name": "data", "persistentVolumeClaim": { "claimName": claim } }],
+        },
+    })
+}
