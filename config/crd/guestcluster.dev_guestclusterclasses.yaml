@@ -1574,6 +1574,11 @@ spec:
                           type: object
                         maxItems: 16
                         type: array
+                        x-kubernetes-validations:
+                        - message: a schedule needs a minute (0-59), hour (0-23), day (1-31), month (1-12 or JAN-DEC) and weekday (0-7 or SUN-SAT)
+                          rule: size(self) > 16 || self.all(x, x.schedule.matches('(?i)^(@.*|([*?]|[0-5]?[0-9])(/0?[1-9][0-9]*)?([-,]([*?]|[0-5]?[0-9])(/0?[1-9][0-9]*)?)* +([*?]|[01]?[0-9]|2[0-3])(/0?[1-9][0-9]*)?([-,]([*?]|[01]?[0-9]|2[0-3])(/0?[1-9][0-9]*)?)* +([*?]|(0?[1-9]|[12][0-9]|3[01]|L)W?)(/0?[1-9][0-9]*)?([-,]([*?]|(0?[1-9]|[12][0-9]|3[01]|L)W?)(/0?[1-9][0-9]*)?)* +([*?]|0?[1-9]|1[0-2]|JAN|FEB|MAR|APR|MAY|JUN|JUL|AUG|SEP|OCT|NOV|DEC)(/0?[1-9][0-9]*)?([-,]([*?]|0?[1-9]|1[0-2]|JAN|FEB|MAR|APR|MAY|JUN|JUL|AUG|SEP|OCT|NOV|DEC)(/0?[1-9][0-9]*)?)* +([*?]|(0?[0-7]|SUN|MON|TUE|WED|THU|FRI|SAT)L?)(/0?[1-9][0-9]*)?([-,]([*?]|(0?[0-7]|SUN|MON|TUE|WED|THU|FRI|SAT)L?)(/0?[1-9][0-9]*)?)*)$'))
+                        - message: "a window never opens: choose a day that its month has"
+                          rule: size(self) > 16 || self.all(x, !x.schedule.matches('(?i) (30([-,]31)? +(0?2|FEB)|31 +(0?[2469]|11|FEB|APR|JUN|SEP|NOV)(,(0?[2469]|11|FEB|APR|JUN|SEP|NOV))*) +[*?]$'))
                     type: object
                   maxPerHostPolicy:
                     enum:

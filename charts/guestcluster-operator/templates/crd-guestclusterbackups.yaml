@@ -76,6 +76,8 @@ spec:
             - message: "clusterName and machine are immutable: create another backup"
               rule: self.clusterName == oldSelf.clusterName && has(self.machine) == has(oldSelf.machine) && (!has(self.machine) || self.machine == oldSelf.machine)
           status:
+            default:
+              observedGeneration: 0
             description: Observed state of the GuestClusterBackup.
             nullable: true
             properties:
@@ -96,7 +98,7 @@ spec:
                 nullable: true
                 type: string
               conditions:
-                description: "`Taken` is set when the backup ends. It is True with the reason `Stored`, or False with\n`BackupFailed` or `EarlierFileFound`."
+                description: "`Taken` is set when the backup ends. It is True with the reason `Stored`, or False with\n`BackupFailed` or `EarlierFileFound`. `Reconciling` is set until then, and `Stalled` after a\nfailure."
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -237,6 +239,11 @@ spec:
                 maxLength: 1024
                 nullable: true
                 type: string
+              observedGeneration:
+                description: The `metadata.generation` that this status describes.
+                format: int64
+                nullable: true
+                type: integer
               phase:
                 default: Pending
                 description: "`Pending`, `Running`, `Completed` or `Failed`."

@@ -90,10 +90,10 @@ rules:
   - apiGroups: ["cdi.kubevirt.io"]
     resources: ["datavolumes/source"]
     verbs: ["create"]
-  # back up volumes, and delete a guest's snapshots with it
+  # back up volumes, and delete or retain a guest's snapshots
   - apiGroups: ["snapshot.storage.k8s.io"]
     resources: ["volumesnapshots"]
-    verbs: ["get", "list", "watch", "create", "delete"]
+    verbs: ["get", "list", "watch", "create", "patch", "delete"]
   # detect the CDI version and default access modes
   - apiGroups: ["cdi.kubevirt.io"]
     resources: ["cdis", "storageprofiles"]
