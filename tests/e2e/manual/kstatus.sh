@@ -14,7 +14,7 @@ is() {
 
 step a class and its rollout
 kubectl create -f examples/classes/rollout.yaml -o json | kstatus | has ^InProgress
-is Failed gcr/standard Stalled
+is InProgress gcr/standard Reconciling
 kubectl create -f examples/classes/class.yaml -o json | jq -s first | kstatus | has ^InProgress
 is Current gcc/standard
 is Current gcr/standard

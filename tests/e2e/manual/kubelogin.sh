@@ -26,5 +26,5 @@ refused guest get pods | has Forbidden
 step the group may read, and not write
 kubectl guestcluster kubeconfig prod -n tenant-a --oidc --oidc-scope groups > prod.kubeconfig
 eventually coredns guest -n kube-system get pods
-refused guest create configmap mine | has Forbidden
+refused guest create configmap mine | has forbidden
 kubectl -n tenant-a delete guestcluster prod

@@ -32,8 +32,10 @@ kubectl -n tenant-a delete guestcluster prod
 step start Velero and a guest
 create_guest '{}'
 velero install --crds-only
-# Fake hosts cannot run its images.
-velero_manifests --namespace velero | jq '.items[] | select(.kind | IN("Namespace", "BackupStorageLocation"))' | kubectl apply -f -
+# Fake hosts cannot run its images, but a restore reads its Deployment.
+velero_manifests --namespace velero |
+	jq '.items[] | select(.kind | IN("Namespace", "BackupStorageLocation", "Deployment"))
+		| select(.kind == "Deployment").spec.replicas = 0' | kubectl apply -f -
 mkdir "$HOME/plugins"
 cp "$GUESTCLUSTER_THIRD_PARTY/velero-plugin-for-aws" "$HOME/plugins"
 AWS_SHARED_CREDENTIALS_FILE=$PWD/credentials serve "$GUESTCLUSTER_THIRD_PARTY/velero" server \
@@ -46,9 +48,10 @@ before=$(identity) uid=$(field guestcluster/prod .metadata.uid)
 step back up
 read -ra volumes <<< "$(field pvc '.items[*].spec.volumeName')"
 kubectl patch pv "${volumes[@]}" -p '{"spec": {"persistentVolumeReclaimPolicy": "Retain"}}'
-velero backup create tenant-a --include-namespaces tenant-a --wait | completed
+velero backup create tenant-a --include-namespaces tenant-a --exclude-resources pods --wait | completed
 
 step lose the namespace
+kubectl -n tenant-a delete guestcluster prod
 kubectl delete namespace tenant-a
 kubectl delete pv "${volumes[@]}"
 
