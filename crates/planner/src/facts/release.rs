@@ -41,7 +41,14 @@ pub(crate) fn status(
     }
     let can_close = !spec.maintenance.windows.is_empty() || spec.maintenance.frozen_until.is_some();
     (can_close && previous.initialised && !spec.images().all(Image::is_baked))
-        .then(|| json!(Release::of(spec)).to_string())
+        .then(|| {
+            let mut release = Release::of(spec);
+            // An image that waits for the window may be meant for a version that is edited next.
+            if desired.calendar().wait(now).is_some() {
+                release.keep_images(previous);
+            }
+            json!(release).to_string()
+        })
         .filter(|text| text.len() <= MAX_BYTES)
 }
 

@@ -230,6 +230,25 @@ fn repair_starts_no_upgrade(
 }
 
 #[test]
+fn images_edited_ahead_of_their_version_are_not_pinned() {
+    let cluster = weekly().with(|spec| set_release(spec, "v1.36.3", (true, true)));
+    let mut world = settled(cluster.build());
+    let old = templates(&world);
+    for version in ["v1.36.3", "v1.37.1"] {
+        world.edit(|cluster| {
+            set_release(&mut cluster.spec, "v1.37.1", (true, true));
+            version.clone_into(&mut cluster.spec.version);
+        });
+        world.run_until(20, |_, _| false);
+    }
+    assert_repairs_only(&mut world, "prod-general-4");
+    assert_eq!(templates(&world), old);
+    skip_to(&mut world, OPENING);
+    until(&mut world, World::is_up_to_date);
+    assert_eq!(world.status().version.unwrap(), "v1.37.1");
+}
+
+#[test]
 fn repair_does_not_wait_if_the_old_image_is_unknown() {
     let mut world = settled(cluster("prod").workers("general", 1).build());
     let before = instances(&world);

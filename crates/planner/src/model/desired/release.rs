@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::spec::Image;
-use guestcluster_api::{GuestCluster, GuestClusterSpec};
+use guestcluster_api::{GuestCluster, GuestClusterSpec, GuestClusterStatus};
 use serde::{Deserialize, Serialize};
 
 use super::Desired;
@@ -31,10 +31,26 @@ impl Release {
         }
     }
 
+    fn stored(status: &GuestClusterStatus) -> Option<Self> {
+        serde_json::from_str(status.pinned_release.as_ref()?).ok()
+    }
+
+    /// Keeps the images that status has for this version.
+    pub(crate) fn keep_images(&mut self, status: &GuestClusterStatus) {
+        if let Some(mut old) = Self::stored(status)
+            && old.version == self.version
+            && old.image.is_baked() == self.image.is_baked()
+        {
+            old.pools.retain(|name, _| self.pools.contains_key(name));
+            self.pools.append(&mut old.pools);
+            self.image = old.image;
+        }
+    }
+
     /// Returns the release in status, if it applies instead of the spec's.
     fn pinned(cluster: &GuestCluster) -> Option<Self> {
         let (spec, status) = (&cluster.spec, cluster.status.as_ref()?);
-        let old: Self = serde_json::from_str(status.pinned_release.as_ref()?).ok()?;
+        let old = Self::stored(status)?;
         let version = parse_version(&old.version)?;
         let machines = status.control_plane.machines.iter();
         let mut running = machines.filter_map(|m| parse_version(m.version.as_ref()?));
