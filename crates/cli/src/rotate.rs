@@ -79,7 +79,7 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
 
 /// Returns the guest once its status shows whether a step is in progress.
 async fn open(connection: &Connection, options: &Options) -> Result<Guest> {
-    let mut shown = String::new();
+    let (mut shown, mut was_due) = (String::new(), None);
     loop {
         let guest = options.target.open(connection).await?;
         if options.cancel {
@@ -87,14 +87,28 @@ async fn open(connection: &Connection, options: &Options) -> Result<Guest> {
         }
         crate::guests::ensure_runs(&guest.cluster, Activity::Rotation)?;
         let Some(cause) = unknown_because(&guest.cluster) else {
+            let skips_prompt = options.yes && !options.dry_run;
+            ensure!(
+                !(skips_prompt && was_due == Some(false) && awaits_drop(&guest.cluster)),
+                "Sign may have ended only now, so Drop was not started: update the guest's clients, \
+                 then run this again"
+            );
             return Ok(guest);
         };
+        was_due.get_or_insert_with(|| awaits_drop(&guest.cluster));
         if cause != shown {
             eprintln!("Before the next step: {cause}");
             cause.clone_into(&mut shown);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Returns whether status shows that Sign has ended. An earlier call may only mean to follow it.
+fn awaits_drop(cluster: &GuestCluster) -> bool {
+    condition(cluster, ConditionType::CredentialsUpToDate)
+        .is_some_and(|c| c.reason == Reason::AwaitingRotationStep.as_str())
+        && matches!(next(cluster, false), Ok(Some((Some(rotation), _))) if rotation.step == RotationStep::Drop)
 }
 
 /// An unobserved edit or a revocation hides the state of the rotation.
@@ -171,6 +185,22 @@ mod tests {
             assert_eq!(unknown_because(&cluster), wait);
             let sign = Rotation::new(2, RotationStep::Sign);
             assert_eq!(next(&cluster, false).unwrap(), Some((Some(sign), SIGN)));
+        }
+    }
+
+    #[test]
+    fn drop_is_due_only_once_status_shows_the_end_of_sign() {
+        assert!(!awaits_drop(&guest(1, "AwaitingRotationStep")));
+        for (reason, is_due) in [
+            ("Rotating", false),
+            ("Revoking", false),
+            ("Pending", false),
+            ("AwaitingRotationStep", true),
+        ] {
+            let mut cluster = guest(1, reason);
+            cluster.status.as_mut().unwrap().credentials =
+                serde_json::from_value(json!({ "generation": 2, "alsoTrusted": 1 })).unwrap();
+            assert_eq!(awaits_drop(&cluster), is_due, "{reason}");
         }
     }
 
