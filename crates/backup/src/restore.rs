@@ -168,12 +168,16 @@ fn check(header: &Header, task: &SnapshotTask, digests: &KeyDigests) -> Result<(
             return Err(format!("the backup needs spec.{path}: {saved}"));
         }
     }
+    check_ordinals(&saved, task)
+}
+
+fn check_ordinals(saved: &GuestCluster, task: &SnapshotTask) -> Result<(), String> {
     let is_ahead = |(pool, saved): &(String, u32)| {
         task.last_ordinals
             .get(pool)
             .is_some_and(|last| last < saved)
     };
-    match last_ordinals(&saved)
+    match last_ordinals(saved)
         .into_iter()
         .filter(is_ahead)
         .map(|(_, saved)| saved)

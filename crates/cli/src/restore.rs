@@ -90,13 +90,12 @@ struct Command<'a> {
 
 pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<()> {
     let (client, default) = connection.open().await?;
-    Command {
+    let command = Command {
         options,
         client,
         namespace: options.namespace.clone().unwrap_or(default),
-    }
-    .run()
-    .await
+    };
+    Box::pin(command.run()).await
 }
 
 impl Command<'_> {

@@ -55,8 +55,7 @@ const GUEST_API_TIMEOUT: Duration = Duration::from_millis(2500);
 pub async fn run(args: Args) -> anyhow::Result<Cause> {
     let client = client().await?;
     let (stop, shutdown) = shutdown::channel();
-    let mut tasks = Tasks::new(&stop);
-    let diagnostics = Diagnostics::new();
+    let (mut tasks, diagnostics) = (Tasks::new(&stop), Diagnostics::new());
     let watching = diagnostics.register_discovery_check();
     tasks.serve(&args, &client, &diagnostics, &shutdown).await?;
 
@@ -65,14 +64,13 @@ pub async fn run(args: Args) -> anyhow::Result<Cause> {
         cause = shutdown.requested() => return Ok(cause),
     };
     let args = with_own_image(args, &client).await?;
-    let queues = queues();
+    let (queues, identity) = (queues(), identity(&args));
     let states = ClusterStates::with_queue(queues.clusters.clone());
     let (analyzer, capi) = (Analyzer::default(), CapiMachines::new(args.capk_provider));
     let watches = Watches::build(&client, &queues, &states, &analyzer, &capi, installed);
     diagnostics.register_stores(&watches, &queues.clusters, &analyzer);
     watching.store(true, Ordering::Relaxed);
     let (keys, fill_keys) = KeyPool::new();
-    let identity = identity(&args);
     let election = Election::start(&args, &client, &identity, &stop)?;
     let writer = Writer::new(managers::OPERATOR, API_TIMEOUT);
     let secrets = SecretReader::new(client.clone(), writer.clone());

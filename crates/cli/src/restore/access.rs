@@ -43,7 +43,7 @@ pub(super) fn of_recreation(spec: &Value, template: Option<&Value>) -> String {
             lines.extend(fixed.map(|line| format!("{line}, from class {class}")));
         }
         None if class.is_string() => {
-            lines.push(format!("the provider and groups of class {class}"))
+            lines.push(format!("the provider and groups of class {class}"));
         }
         None => {}
     }

@@ -307,10 +307,8 @@ impl Desired {
         };
         // An invalid spec must not block deletion.
         let is_invalid = !errors.is_empty() && !desired.identity.deleting;
-        (
-            desired.pinned(cluster),
-            is_invalid.then_some(SpecErrors(errors)),
-        )
+        let errors = is_invalid.then_some(SpecErrors(errors));
+        (desired.pinned(cluster), errors)
     }
 
     /// Returns whether the GuestCluster is terminating, and no protection blocks that.

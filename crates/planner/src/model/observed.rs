@@ -309,6 +309,7 @@ pub struct Infra {
 
 /// The object metadata that the planner uses.
 #[derive(Clone, Debug, Default, PartialEq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Meta {
     /// UID.
     pub uid: String,

@@ -149,7 +149,7 @@ impl Run {
 
     fn orphan(&mut self, world: &mut World, edit: &Edit) {
         world.edit(|cluster| {
-            (cluster.spec.paused, cluster.spec.deletion.protected) = (false, false)
+            (cluster.spec.paused, cluster.spec.deletion.protected) = (false, false);
         });
         world.step(Step::Orphan);
         let is_new = world.run_until(10, |world, _| {
@@ -207,7 +207,7 @@ fn go_halfway(world: &mut World, edit: &Edit) {
     apply(world, spec(&edit.after));
     let mut states = Vec::new();
     run(world, |world, plan| {
-        states.extend((!plan.actions.is_empty()).then(|| world.clone()))
+        states.extend((!plan.actions.is_empty()).then(|| world.clone()));
     });
     if !states.is_empty() {
         *world = states.swap_remove((states.len() - 1) / 2);

@@ -93,7 +93,7 @@ impl Feature {
                 }
             }
             Self::KubeletCertificates => {
-                spec.security.kubelet_certificates = is_on.then_some(KubeletCertificates::Verified)
+                spec.security.kubelet_certificates = is_on.then_some(KubeletCertificates::Verified);
             }
             Self::SmallWorkers => {
                 for pool in &mut spec.workers {

@@ -251,7 +251,7 @@ impl<C: GuestObjects> Run<'_, C> {
                         Some(format!("waiting for the finalizers of {id}")),
                     ),
                     Err(error) => {
-                        self.fail(&entry.addon, &describe::<C>("delete", &id, &error, false))
+                        self.fail(&entry.addon, &describe::<C>("delete", &id, &error, false));
                     }
                 }
                 waiting.insert(entry.addon, id.rank());

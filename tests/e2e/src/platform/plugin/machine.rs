@@ -28,26 +28,11 @@ pub async fn tenant_replaces_and_restarts(env: &TestEnv) -> Result<()> {
     guest.wait_until_healthy(1, 1).await?;
     let generation = guest.get().await?.metadata.generation;
     let instance = async |name: &str| -> Result<_> {
-        Ok(guest
-            .vmis()
-            .await?
-            .remove(name)
-            .context("no VMI")?
-            .metadata
-            .uid)
+        let vmi = guest.vmis().await?.remove(name).context("no VMI")?;
+        Ok(vmi.metadata.uid)
     };
     let member = instance("one-cp-1").await?;
-    let deletion = tenant
-        .kubectl(&format!("delete vm {OLD} --dry-run=server"))
-        .await;
-    contains(&format!("{deletion:?}"), "Forbidden")?;
-    contains(&tenant.run("restart one other", 1).await?, "no machine")?;
-    contains(
-        &tenant
-            .run(&format!("replace one {OLD} --cancel"), 1)
-            .await?,
-        "no such request",
-    )?;
+    check_refusals(&tenant).await?;
 
     contains(
         &tenant.run(&format!("replace one {OLD} --yes"), 0).await?,
@@ -86,4 +71,18 @@ pub async fn tenant_replaces_and_restarts(env: &TestEnv) -> Result<()> {
         "a machine restarted unasked"
     );
     guest.delete().await
+}
+
+async fn check_refusals(tenant: &User<'_>) -> Result<()> {
+    let deletion = tenant
+        .kubectl(&format!("delete vm {OLD} --dry-run=server"))
+        .await;
+    contains(&format!("{deletion:?}"), "Forbidden")?;
+    contains(&tenant.run("restart one other", 1).await?, "no machine")?;
+    contains(
+        &tenant
+            .run(&format!("replace one {OLD} --cancel"), 1)
+            .await?,
+        "no such request",
+    )
 }
