@@ -248,6 +248,25 @@ fn images_edited_ahead_of_their_version_are_not_pinned() {
     assert_eq!(world.status().version.unwrap(), "v1.37.1");
 }
 
+#[rstest]
+#[case("other", "v1.36.3")]
+#[case("gpu", "v1.37.1")]
+fn pvc_of_both_versions_is_not_pinned(#[case] pvc: &str, #[case] in_force: &str) {
+    use guestcluster_planner::desired::{Desired, Settings};
+    let image = |name| serde_json::json!({ "pvc": { "name": name } });
+    let mut guest = weekly().build();
+    let old = serde_json::json!({
+        "version": "v1.36.3",
+        "image": guest.spec.image,
+        "pools": { "general": image("gpu") },
+    });
+    guest.status.get_or_insert_default().pinned_release = Some(old.to_string());
+    set_release(&mut guest.spec, "v1.37.1", (true, true));
+    guest.spec.workers[0].image = serde_json::from_value(image(pvc)).unwrap();
+    let desired = Desired::parse(&guest, &Settings::default()).unwrap();
+    assert_eq!(desired.version, in_force);
+}
+
 #[test]
 fn repair_does_not_wait_if_the_old_image_is_unknown() {
     let mut world = settled(cluster("prod").workers("general", 1).build());

@@ -57,10 +57,13 @@ impl Release {
         let has_image = if old.image.is_baked() {
             baking::in_force(cluster).is_some_and(|image| image.version == old.version)
         } else {
-            // A PVC that both versions name may have been overwritten.
-            !spec.image.is_baked() && (old.image.pvc.is_none() || old.image != spec.image)
+            !spec.image.is_baked()
         };
+        // A PVC that both versions name may have been overwritten.
+        let is_shared = |own: &Image| own.pvc.is_some() && spec.images().any(|new| new == own);
+        let shares_pvc = is_shared(&old.image) || old.pools.values().flatten().any(is_shared);
         let applies = has_image
+            && !shares_pvc
             && version < parse_version(&spec.version)?
             && running.all(|running| running <= version)
             && !baking::is_restoring(spec, status);
