@@ -87,7 +87,7 @@ fn only_an_unencrypted_backup_may_lack_the_encryption_key() {
     let secrets = ["prod-ca", "prod-encryption"];
     assert_eq!(error_with(&secrets, |_| {}), "");
     let error = error_with(&secrets, |h| {
-        h.resources[0]["spec"]["security"] = json!({ "hardened": true })
+        h.resources[0]["spec"]["security"] = json!({ "hardened": true });
     });
     assert!(error.contains("Secret prod-encryption"), "{error}");
 }

@@ -64,6 +64,7 @@ fn the_specs_parse_whole_and_render_the_same_objects() {
 
 /// Applies the only migration: each machine's Secret records its age, and that its kubelet asks for
 /// certificates.
+#[cfg(test)]
 fn migrate_user_data(guest: &mut StoredGuest, settings: &Settings) {
     let desired = Desired::parse(&guest.cluster, settings).unwrap();
     let previous = guest.cluster.status.as_ref().unwrap();

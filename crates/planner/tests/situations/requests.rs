@@ -125,7 +125,7 @@ fn no_other_machine_goes_in_place_of_the_requested_one(#[values(false, true)] is
     let mut observed = world.observe();
     observed.vms.get_mut(WORKER).unwrap().unmanaged = is_unmanaged;
     let departures = world.dry_run_with(&observed).0.departures.unwrap();
-    assert_eq!(Vec::from_iter(departures.keys()), ["prod-general-3"]);
+    assert_eq!(departures.keys().collect::<Vec<_>>(), ["prod-general-3"]);
 }
 
 #[rstest]

@@ -94,7 +94,7 @@ fn failing_replacements_are_no_progress() {
 fn frozen_guest_is_neither_stuck_nor_overdue() {
     let mut world = guest();
     world.edit(|guest| {
-        guest.spec.maintenance.frozen_until = from_value(json!("2999-01-01T00:00:00Z")).unwrap()
+        guest.spec.maintenance.frozen_until = from_value(json!("2999-01-01T00:00:00Z")).unwrap();
     });
     world.skip(SignedDuration::from_hours(24 * 245));
     world.run_until(5, |_, _| false);

@@ -74,7 +74,7 @@ fn deletion_spares_what_an_earlier_guest_retained() {
     settle(&mut world);
     delete(&mut world);
     let csi = world.observe().csi;
-    assert_eq!(Vec::from_iter(csi.data_volumes.keys()), ["earlier"]);
+    assert_eq!(csi.data_volumes.keys().collect::<Vec<_>>(), ["earlier"]);
     assert_eq!(csi.snapshots.unwrap().len(), 1);
 }
 

@@ -87,7 +87,7 @@ fn judge(grounds: Grounds, given: &[Given]) -> Result<(), &'static str> {
                         ..Secret::default()
                     },
                 )]
-                .into()
+                .into();
             }
             Running => {
                 vm(&mut observed).meta.deleting = false;
@@ -107,7 +107,7 @@ fn judge(grounds: Grounds, given: &[Given]) -> Result<(), &'static str> {
             Replaced => restore(&mut status).replaced_machines = [NAME.to_owned()].into(),
             Last(last) => {
                 restore(&mut status).last_ordinals =
-                    ["cp", "a"].map(|pool| (pool.to_owned(), last)).into()
+                    ["cp", "a"].map(|pool| (pool.to_owned(), last)).into();
             }
             Copied(uid) => observed.csi.copies = [(uid.to_owned(), disk(meta(uid, None)))].into(),
         }
