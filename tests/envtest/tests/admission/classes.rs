@@ -123,7 +123,8 @@ ok | paused: true, deletion: {protected: true}",
     let backups = GUESTS.replace("guestclusters", "guestclusterbackups");
     eventually("ok", async || tenant.dry_run(&backups, &forged).await).await;
     let stored = tenant.send("POST", &backups, &forged).await.unwrap();
-    assert_eq!(stored["status"], Value::Null);
+    let default = json!({ "observedGeneration": 0, "phase": "Pending" });
+    assert_eq!(stored["status"], default);
     for path in ["b", "b/status"] {
         let response = tenant
             .send("PATCH", &format!("{backups}/{path}"), &forged)
