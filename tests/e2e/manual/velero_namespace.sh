@@ -1,5 +1,7 @@
 #!/usr/bin/env bash
 # Loses a guest's namespace and PVs, but not the storage behind them, and restores the objects with Velero.
+# Also stop at a failure inside identity.
+shopt -s inherit_errexit
 # shellcheck source=third_party.sh
 . "$(dirname "$0")/third_party.sh"
 
