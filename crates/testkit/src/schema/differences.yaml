@@ -55,6 +55,10 @@
 - cases: [oidc.groupsPrefix*Blocked]
   lines: ["meanwhile, guest ClusterRoleBinding//guestcluster:groups:"]
 
+# Removing the provider withdraws its groups' access, which must not wait for a rollout.
+- cases: [oidc.clientID remove Blocked, oidc.issuerURL remove Blocked]
+  lines: ["meanwhile, guest ClusterRoleBinding//guestcluster:groups:"]
+
 # Only the mode of flannel's CNI configuration changes, which suits old machines too.
 - cases: [security.hardened*Blocked]
   lines: ["meanwhile, guest/flannel"]
