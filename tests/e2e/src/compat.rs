@@ -54,6 +54,7 @@ async fn create_with_release(env: &TestEnv) -> anyhow::Result<()> {
 async fn install_release(env: &TestEnv, commit: &str, flags: &[&str]) -> anyhow::Result<()> {
     let release = release::ensure(commit, &env.file("."), &Progress::plain())?;
     env.infra()?.set_operator_binary(&release.operator).await?;
+    install::add_former_host_label(env).await?;
     // A tag of its own makes the upgrade roll the Deployment even if the chart's version is the same.
     let tag = format!("--set-string=image.tag={commit}");
     install::install_chart(

@@ -132,3 +132,9 @@ async fn validate_rendered_chart(env: &TestEnv, chart: &str) -> anyhow::Result<(
     }
     Ok(())
 }
+
+/// Labels the hosts as KubeVirt did until v1.10. Past releases know only this label.
+pub async fn add_former_host_label(env: &TestEnv) -> anyhow::Result<()> {
+    let label = ["label", "nodes", "--all", "--overwrite", "cpumanager=true"];
+    env.kubectl(&label).await.map(drop)
+}

@@ -12,7 +12,7 @@ use guestcluster_e2e::bench::{
 use guestcluster_e2e::bridge::bench::{self as bridge, Stack, replay::Order};
 use guestcluster_e2e::compat::release;
 use guestcluster_e2e::env::{Backend, TestEnv};
-use guestcluster_e2e::install::{install_chart, install_operator};
+use guestcluster_e2e::install::{add_former_host_label, install_chart, install_operator};
 use guestcluster_infra::options::Delays;
 use guestcluster_infra::progress::Progress;
 use guestcluster_infra::servers::mirror;
@@ -185,6 +185,7 @@ async fn measure(arguments: &Arguments, group: Group) -> anyhow::Result<()> {
     let rounds = arguments.rounds.unwrap_or(group.rounds());
     let mut results = Results::default();
     if let Some(chart) = &arguments.chart {
+        add_former_host_label(&env).await?;
         install_chart(&env, &chart.to_string_lossy(), &[]).await?;
     } else if !group.matches("bridge") {
         install_operator(&env).await?;
