@@ -28,7 +28,7 @@ pub struct Target {
     namespace: Option<String>,
     /// Return once the GuestCluster is edited.
     #[arg(long)]
-    no_wait: bool,
+    pub no_wait: bool,
 }
 
 /// A guest on which an edit would take effect.

@@ -14,6 +14,8 @@ use crate::connection::Connection;
 use crate::follow::{Guest, Target, condition};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Enough for the operator to observe an edit.
+const SHORT_WAIT: Duration = Duration::from_secs(30);
 
 const TRUST: &str =
     "Step 1 of 3, Trust: the guest also accepts new CAs and keys. The control plane is replaced.";
@@ -49,6 +51,13 @@ pub struct Options {
     yes: bool,
 }
 
+impl Options {
+    /// Scripts rely on `--no-wait` and `--dry-run` to return, even while the operator is down.
+    fn may_wait(&self, elapsed: Duration) -> bool {
+        elapsed < SHORT_WAIT || !(self.target.no_wait || self.dry_run)
+    }
+}
+
 pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
     let guest = open(connection, options).await?;
     if let Some((rotation, text)) = next(&guest.cluster, options.cancel)? {
@@ -80,6 +89,7 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
 /// Returns the guest once its status shows whether a step is in progress.
 async fn open(connection: &Connection, options: &Options) -> Result<Guest> {
     let (mut shown, mut was_due) = (String::new(), None);
+    let mut waited = Duration::ZERO;
     loop {
         let guest = options.target.open(connection).await?;
         if options.cancel {
@@ -95,12 +105,14 @@ async fn open(connection: &Connection, options: &Options) -> Result<Guest> {
             );
             return Ok(guest);
         };
+        ensure!(options.may_wait(waited), "no step was started: {cause}");
         was_due.get_or_insert_with(|| awaits_drop(&guest.cluster));
         if cause != shown {
             eprintln!("Before the next step: {cause}");
             cause.clone_into(&mut shown);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
+        waited += POLL_INTERVAL;
     }
 }
 
@@ -201,6 +213,18 @@ mod tests {
             cluster.status.as_mut().unwrap().credentials =
                 serde_json::from_value(json!({ "generation": 2, "alsoTrusted": 1 })).unwrap();
             assert_eq!(awaits_drop(&cluster), is_due, "{reason}");
+        }
+    }
+
+    #[test]
+    fn no_wait_and_dry_run_give_up() {
+        use clap::FromArgMatches as _;
+        for (flag, waits) in [("--yes", true), ("--no-wait", false), ("--dry-run", false)] {
+            let command = Options::augment_args(clap::Command::new("rotate"));
+            let matches = command.try_get_matches_from(["rotate", "a", flag]).unwrap();
+            let options = Options::from_arg_matches(&matches).unwrap();
+            assert!(options.may_wait(POLL_INTERVAL));
+            assert_eq!(options.may_wait(SHORT_WAIT), waits, "{flag}");
         }
     }
 
