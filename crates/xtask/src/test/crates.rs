@@ -109,8 +109,7 @@ fn provide(need: &str, full: bool, tests: &mut Command) -> Result<bool> {
     let progress = Progress::detect();
     let is_root = host_packages::require_root("run tests").is_ok();
     if let Some(minor) = need.strip_prefix("kubeadm v1.").filter(|_| full) {
-        // Building each from source would take minutes.
-        let installed = conda::binary(&format!("kubernetes-node=1.{minor}"), "kubeadm", &progress)
+        let installed = kubeadm(minor, &progress)
             .map(|path| tests.env(format!("GUESTCLUSTER_KUBEADM_1_{minor}"), path))
             .inspect_err(|error| eprintln!("cannot install {need}: {error:#}"));
         return Ok(installed.is_ok());
@@ -146,6 +145,15 @@ fn provide(need: &str, full: bool, tests: &mut Command) -> Result<bool> {
         }
         _ => false,
     })
+}
+
+/// Builds only the minor that conda-forge lacks, because a build takes minutes.
+fn kubeadm(minor: &str, progress: &Progress) -> Result<PathBuf> {
+    let built = tools::PREVIOUS_KUBERNETES_VERSION;
+    if built.starts_with(&format!("v1.{minor}.")) {
+        return Ok(tools::ensure_release(built, progress)?.path("kubeadm"));
+    }
+    conda::binary(&format!("kubernetes-node=1.{minor}"), "kubeadm", progress)
 }
 
 /// A script that runs the node image's cloud-init. Installed on the host, the package would
