@@ -73,7 +73,10 @@ impl World {
         }
         let routes_or_revokes = |action: &Action| match action {
             Action::Apply(object) => object.kind == Kind::EndpointSlice,
-            Action::Annotate { object, .. } => object.kind == Kind::Secret,
+            Action::Annotate {
+                object,
+                annotations,
+            } => object.kind == Kind::Secret && annotations.contains_key(labels::RECORD),
             Action::MintKubeconfig { .. }
             | Action::Credentials(BindAdmins(_) | UnbindGroups(_) | SetEndpoint { .. }) => true,
             _ => false,
