@@ -96,6 +96,24 @@ fn removed_group_is_out(#[case] before: &[Step], #[case] after: &[Step]) {
 }
 
 #[rstest]
+fn unreachable_guest_is_not_up_to_date_after_take_back(#[values(1, 2)] times: usize) {
+    let mut world = guest();
+    play(&mut world, &[Step::Revoke]);
+    world.step(Step::DisconnectGuest);
+    world.step(REMOVE);
+    for _ in 0..times {
+        play(&mut world, &[LoseStatus]);
+        assert_eq!(bound(&world), [ADMIN]);
+        assert_has(
+            &condition(&world.status(), "CredentialsUpToDate"),
+            "Unknown Pending",
+        );
+    }
+    play(&mut world, &[Step::ReconnectGuest]);
+    assert_out(&world);
+}
+
+#[rstest]
 fn missing_class_keeps_nobody_in(#[values(true, false)] is_first: bool) {
     let mut world = guest();
     world.step(AddClass);

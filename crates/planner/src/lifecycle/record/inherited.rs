@@ -15,6 +15,7 @@ use crate::facts::machines::Phase;
 use crate::facts::newer_settings;
 use crate::lifecycle::storage::outdated_disks;
 use crate::manifests;
+use crate::model::access::has_provider;
 
 /// The value of the `guestcluster.dev/record` annotation.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -55,6 +56,9 @@ pub(super) struct Inherited {
     /// `status.access.provider`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     provider: bool,
+    /// The guest may bind groups. `provider` implies this.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    groups: bool,
 }
 
 impl Inherited {
@@ -101,6 +105,7 @@ impl Inherited {
             address_change: status.address_change.clone(),
             spec_digest: status.spec_digest.clone().filter(|_| has_edit),
             provider: status.access.as_ref().is_some_and(|own| own.provider),
+            groups: self.has_only_groups(context),
             ..Self::sizes(status)
         };
         if !desired.is_being_removed() {
@@ -117,6 +122,16 @@ impl Inherited {
             });
         }
         all
+    }
+
+    /// The spec counts too, because a group is bound before status lists it.
+    fn has_only_groups(&self, context: &Context<'_>) -> bool {
+        let (desired, access) = (context.desired, context.previous.access.as_ref());
+        let is_requested =
+            !desired.security.group_bindings.is_empty() && !has_provider(&desired.control_plane);
+        let bindings = access.and_then(|own| own.bindings.as_ref());
+        let is_bound = bindings.map_or(self.groups, |bindings| !bindings.is_empty());
+        (is_requested || is_bound) && !access.is_some_and(|own| own.provider)
     }
 
     pub(super) fn fill(self, status: &mut GuestClusterStatus) {
@@ -143,8 +158,8 @@ impl Inherited {
                 ..MachineStatus::default()
             });
         }
-        if self.provider {
-            status.access.get_or_insert_default().provider = true;
+        if self.provider || self.groups {
+            status.access.get_or_insert_default().provider |= self.provider;
         }
         status.node_images = self.node_images;
         status.pinned_release = self.pinned_release;
