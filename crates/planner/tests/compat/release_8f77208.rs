@@ -62,8 +62,36 @@ fn the_specs_parse_whole_and_render_the_same_objects() {
     }
 }
 
-/// Applies the only migration: each machine's Secret records its age, and that its kubelet asks for
-/// certificates.
+/// Both copies of the record gain that the guest binds groups, and keep all else.
+#[cfg(test)]
+fn migrate_record(guest: &mut StoredGuest, settings: &Settings) {
+    let desired = Desired::parse(&guest.cluster, settings).unwrap();
+    let previous = guest.cluster.status.as_ref().unwrap();
+    let actions = plan(&desired, &guest.observed, previous, guest.now).actions;
+    for name in ["prod-ca", "prod-kubeconfig"] {
+        let written = actions.iter().find_map(|action| match action {
+            Action::Annotate {
+                object,
+                annotations,
+            } if object.name == name => Some(annotations),
+            _ => None,
+        });
+        let secret = guest.observed.secrets.get_mut(name).unwrap();
+        let mut record: Value = serde_json::from_str(secret.record.as_ref().unwrap()).unwrap();
+        record["groups"] = json!(true);
+        record["serial"] = json!(record["serial"].as_u64().unwrap() + 1);
+        secret.record = Some(record.to_string());
+        assert_eq!(
+            json!(written),
+            json!({
+                "guestcluster.dev/immutable-spec": secret.immutable_spec,
+                "guestcluster.dev/record": secret.record,
+            })
+        );
+    }
+}
+
+/// Each machine's Secret records its age, and that its kubelet asks for certificates.
 #[cfg(test)]
 fn migrate_user_data(guest: &mut StoredGuest, settings: &Settings) {
     let desired = Desired::parse(&guest.cluster, settings).unwrap();
@@ -91,15 +119,16 @@ fn migrate_user_data(guest: &mut StoredGuest, settings: &Settings) {
 }
 
 #[rstest]
-fn an_upgrade_leaves_the_guest_its_record_and_its_images_alone(
-    #[values("upgraded", "shared-image")] name: &str,
-) {
+fn an_upgrade_only_adds_to_annotations(#[values("upgraded", "shared-image")] name: &str) {
     let (mut guest, settings) = load(name);
     let stored = guest.cluster.status.clone().unwrap();
     let images = guest.images.iter().cloned();
     let images: Vec<_> = images
         .map(|image| (image, Some(Builder::default())))
         .collect();
+    if !guest.cluster.spec.security.group_bindings.is_empty() {
+        migrate_record(&mut guest, &settings);
+    }
     migrate_user_data(&mut guest, &settings);
     // The second reconcile starts from the status that the first one wrote.
     for _ in 0..2 {
