@@ -54,6 +54,40 @@ fn retries_init_interrupted_after_api_is_up() {
     );
 }
 
+fn leaving(world: &World) -> Option<String> {
+    let status = world.status();
+    let mut machines = status.control_plane.machines.into_iter();
+    machines.find(|m| m.leaving.is_some()).map(|m| m.name)
+}
+
+#[test]
+fn removal_from_etcd_outlasts_failed_probe() {
+    let mut world = settled(prod());
+    world.step(Step::Scale(1));
+    run_until(&mut world, |world| {
+        leaving(world).is_some_and(|machine| !world.is_voter(&machine))
+    });
+    let removed = leaving(&world).unwrap();
+    world.step(Step::DisconnectGuest);
+    world.reconcile(ReconcileFault::None);
+    assert_eq!(leaving(&world).as_ref(), Some(&removed), "{}", world.log());
+    world.step(Step::ReconnectGuest);
+    world.set_strategy(&removed, "Halted");
+    settle(&mut world);
+    assert_eq!(world.status().control_plane.machines.len(), 1);
+}
+
+#[test]
+fn scale_down_to_one_remediates_failed_member() {
+    let mut world = settled(prod());
+    world.step(Step::Scale(1));
+    run_until(&mut world, |world| leaving(world).is_some());
+    assert_eq!(leaving(&world).unwrap(), "prod-cp-1");
+    world.break_node("prod-cp-3");
+    settle(&mut world);
+    assert_eq!(world.running(), ["prod-cp-2", "prod-general-1"]);
+}
+
 #[test]
 fn recreated_pool_does_not_reuse_names() {
     let mut world = settled(cluster("prod").workers("general", 0));

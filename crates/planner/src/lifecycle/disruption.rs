@@ -66,7 +66,8 @@ pub(crate) enum Wait {
 }
 
 pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
-    let leaving = context.machines.values().filter(|m| m.is_leaving());
+    let machines = context.machines.values();
+    let leaving = machines.filter(|m| m.is_leaving() || may_have_left_etcd(context, m));
     let mut removals: BTreeMap<_, _> = leaving
         .filter_map(|m| Some((m.name.clone(), m.removal_reason()?)))
         .collect();
@@ -98,6 +99,15 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         }
     }
     Flow::Next
+}
+
+/// Only etcd can tell whether a removal may still be cancelled. A stopped machine is let go, as etcd
+/// may be stopped with it.
+fn may_have_left_etcd(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+    machine.role == Role::ControlPlane
+        && machine.joined_before()
+        && !machine.is_stopped()
+        && context.observed.etcd.known().is_none()
 }
 
 /// Returns the next machine of `role` that a rollout or scale-down removes.

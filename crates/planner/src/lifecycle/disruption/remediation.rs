@@ -123,7 +123,7 @@ fn may_remediate(context: &Context<'_>, plan: &mut PlanBuilder, machine: &Machin
     if machine.removal_reason() == Some(DisruptionReason::Unhealthy) {
         return true;
     }
-    if machine.role == Role::ControlPlane && context.desired.control_plane_size() == 1 {
+    if holds_only_copy(context, machine) {
         plan.block_on_user(
             Reason::Unhealthy,
             format!(
@@ -136,6 +136,14 @@ fn may_remediate(context: &Context<'_>, plan: &mut PlanBuilder, machine: &Machin
         return false;
     }
     backoff_elapsed(context, plan, machine)
+}
+
+/// A control plane of one has more members during a rollout or a scale-down.
+fn holds_only_copy(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+    let can_take_over = |m: &MachineView<'_>| m.votes() && m.phase() == Phase::Ready;
+    machine.role == Role::ControlPlane
+        && context.desired.control_plane_size() == 1
+        && !context.machines.values().any(can_take_over)
 }
 
 /// Returns whether the pool's next remediation is due. Repeated failures suggest a cause that a new
