@@ -59,7 +59,8 @@ impl<A: Transport + Send> Recorder<'_, A> {
             "=/member/isLearner",
             "~/member/name",
             "~/member/clientURLs",
-            "~/members/1/name",
+            // etcd sorts members by their IDs, which are hashes.
+            "~/members/[isLearner=true]/name",
         ];
         let added = self.gateway(add, learner("10.0.0.9"), &fields).await?;
         // The message varies: within one second, the same peer URL also gets the same member ID.
