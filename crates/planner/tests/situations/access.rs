@@ -113,6 +113,18 @@ fn unreachable_guest_is_not_up_to_date_after_take_back(#[values(1, 2)] times: us
     assert_out(&world);
 }
 
+#[test]
+fn unread_bindings_are_not_up_to_date_during_a_restore() {
+    let mut world = guest();
+    play(&mut world, &[Step::DisconnectGuest, LoseStatus, REMOVE]);
+    world.request_restore(None);
+    until(&mut world, |world| !world.status().initialised);
+    assert_has(
+        &condition(&world.status(), "CredentialsUpToDate"),
+        "Unknown Pending",
+    );
+}
+
 #[rstest]
 fn missing_class_keeps_nobody_in(#[values(true, false)] is_first: bool) {
     let mut world = guest();

@@ -68,7 +68,9 @@ fn withdrawal(facts: &Facts<'_>) -> Option<Verdict> {
     let is_unread =
         status.access.is_some() && groups::has_withdrawn(desired, observed, status).is_none();
     let message = "The group bindings are checked once the guest's API responds";
-    let has_guest = status.initialised || observed.predecessor.is_some();
+    // A restore clears `initialised` while the old control plane still serves.
+    let has_guest =
+        status.initialised || status.restore.is_some() || observed.predecessor.is_some();
     (is_unread && has_guest).then(|| unknown(Reason::Pending, message))
 }
 
