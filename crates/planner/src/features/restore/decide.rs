@@ -77,6 +77,9 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         }
         phase if is_cancelled && phase.is_cancellable() => restore.enter(RestorePhase::Cancelling),
         RestorePhase::Verifying => restore.verify(),
+        RestorePhase::Stopping | RestorePhase::Cancelling if restore.has_unrecorded_worker() => {
+            restore.record(status.clone())
+        }
         RestorePhase::Stopping => restore.stop_old_machines(),
         RestorePhase::Restoring => restore.start_first_machine(),
         RestorePhase::Joining => restore.join(),

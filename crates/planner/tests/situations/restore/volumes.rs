@@ -57,6 +57,27 @@ fn puts_the_snapshots_into_the_volumes(
     assert!(world.observe().csi.copies.is_empty());
 }
 
+#[rstest]
+fn stops_a_worker_that_is_started_during_the_switch(#[values(false, true)] cancels: bool) {
+    let mut world = requested();
+    world.set_strategy("prod-general-1", "Halted");
+    reach(&mut world, Stopping);
+    if cancels {
+        reach(&mut world, Restoring);
+        world.cancel_restore();
+        reach(&mut world, RestorePhase::Cancelling);
+    }
+    world.set_strategy("prod-general-1", "Always");
+    world.advance(10);
+    if cancels {
+        finish(&mut world, Cancelled, &OLD);
+    } else {
+        finish(&mut world, Completed, &NEW);
+    }
+    let expected = if cancels { "later" } else { "first" };
+    assert_eq!(data(&world)[0], Some(expected));
+}
+
 #[test]
 fn cancelling_at_any_time_brings_the_current_data_back() {
     let (mut running, mut phases) = (requested(), Vec::new());

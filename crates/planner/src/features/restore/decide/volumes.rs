@@ -146,6 +146,13 @@ impl<'a> Restore<'a> {
         }
     }
 
+    /// Returns whether a user has started a worker since the phase began.
+    pub(super) fn has_unrecorded_worker(&self) -> bool {
+        let mut status = self.status.clone();
+        self.record_running_workers(&mut status);
+        status != *self.status
+    }
+
     /// Stops the workers, puts `data` into the volumes, and starts them. Returns whether all is done.
     pub(super) fn switch_volumes(&mut self, data: Data) -> bool {
         let (status, workers) = (self.status, &self.status.restarted_machines);
