@@ -89,6 +89,21 @@ fn scale_down_to_one_remediates_failed_member() {
 }
 
 #[test]
+fn replaces_former_member_after_status_is_lost() {
+    let mut world = settled(prod());
+    world.step(Step::Scale(1));
+    run_until(&mut world, |world| !world.is_voter("prod-cp-1"));
+    world.step(Step::Scale(3));
+    world.step(Step::LoseStatus);
+    world.advance(10);
+    settle(&mut world);
+    assert_eq!(
+        world.running(),
+        ["prod-cp-2", "prod-cp-3", "prod-cp-4", "prod-general-1"]
+    );
+}
+
+#[test]
 fn recreated_pool_does_not_reuse_names() {
     let mut world = settled(cluster("prod").workers("general", 0));
     world.edit(|cluster| cluster.spec.workers[0].replicas = 2);

@@ -306,9 +306,12 @@ impl MachineView<'_> {
             None => self.is_restarted() && self.node.is_some_and(|node| node.ready),
         };
         let joined = self.has_joined() || self.joined_before();
+        // Status may have forgotten that it was ready.
+        let has_left_etcd = self.role == Role::ControlPlane && self.asked && self.member.is_none();
+        let is_down = self.is_bootstrapped() && (!running || has_left_etcd);
         match (joined, running) {
             (true, true) if self.is_serving() && self.pause().is_none() => Phase::Ready,
-            (true, _) if was_ready || (self.is_bootstrapped() && !running) => Phase::Unhealthy,
+            (true, _) if was_ready || is_down => Phase::Unhealthy,
             (true, _) => Phase::Joined,
             (false, true) => Phase::Booting,
             (false, false) => Phase::Creating,
