@@ -124,6 +124,18 @@ fn surplus_learner_without_vm_is_not_recreated() {
 }
 
 #[test]
+fn member_leaves_endpoint_that_lists_no_backends_yet() {
+    let mut world = settled(prod().build());
+    world.step(Step::Scale(1));
+    let withdraws = |action: &Action| matches!(action, Action::SetServing { .. });
+    until_planned(&mut world, withdraws);
+    let mut observed = world.observe();
+    observed.serving.clear();
+    let (plan, _) = world.dry_run_with(&observed);
+    assert!(plan.actions.iter().any(withdraws), "{:#?}", plan.actions);
+}
+
+#[test]
 fn keeps_last_serving_api_server() {
     let mut world = settled(prod().build());
     // The kubelet is unresponsive, but the API server still serves.

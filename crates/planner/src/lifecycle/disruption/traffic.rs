@@ -5,7 +5,7 @@ use k8s_openapi::jiff::SignedDuration;
 
 use super::Wait;
 use crate::facts::Context;
-use crate::facts::machines::MachineView;
+use crate::facts::machines::{MachineView, Phase};
 use crate::lifecycle::{PlanBuilder, failover};
 use crate::model::action::Action;
 use crate::model::observed::EtcdMember;
@@ -41,7 +41,14 @@ fn remove_from_endpoint(
     };
     let address = vmi.and_then(|vmi| vmi.address.as_ref());
     let backends = &context.observed.serving;
-    if pod.serving && backends.iter().all(|backend| Some(backend) == address) {
+    let is_last = if backends.is_empty() {
+        // An endpoint that has just been opened does not list its backends yet.
+        let mut others = context.machines.values().filter(|m| m.name != machine.name);
+        !others.any(|m| m.role == Role::ControlPlane && m.phase() == Phase::Ready)
+    } else {
+        backends.iter().all(|backend| Some(backend) == address)
+    };
+    if pod.serving && is_last {
         return Ok(());
     }
     if pod.serving {
