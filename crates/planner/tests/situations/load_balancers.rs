@@ -346,6 +346,25 @@ fn last_backend_waits_for_its_replacement_to_warm_up() {
     );
 }
 
+#[rstest]
+#[case::no_timeout(0, false)]
+#[case::long_timeout(600, false)]
+#[case::short_timeout(60, true)]
+fn last_backend_keeps_its_pods_while_the_next_warms_up(#[case] timeout: i32, #[case] evicts: bool) {
+    let mut world = serving(cluster("g").workers("w", 1));
+    world.services_mut()[0].local_nodes = Some([WORKERS[0].to_owned()].into());
+    world.edit(|guest| {
+        guest.spec.workers[0].machine.cpu += 1;
+        guest.spec.workers[0].drain_timeout_seconds = timeout;
+    });
+    let is_eviction = |action: &Action| matches!(action, Action::Evict { .. });
+    until_planned(&mut world, is_eviction);
+    let mut observed = world.observe();
+    observed.warming_up.insert(WORKERS[1].to_owned());
+    let plan = world.dry_run_with(&observed).0;
+    assert_eq!(plan.actions.iter().any(is_eviction), evicts);
+}
+
 #[test]
 fn backend_stays_until_its_replacement_is_labelled() {
     let mut world = serving(two_workers());

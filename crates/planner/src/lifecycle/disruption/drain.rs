@@ -17,6 +17,8 @@ use crate::model::time::after;
 const REMEDIATION_DRAIN_TIMEOUT: SignedDuration = SignedDuration::from_secs(5);
 /// A broken driver, or a DaemonSet's volume, must not block a drain. Deleting a VM frees its volumes too.
 const DETACH_TIMEOUT: SignedDuration = SignedDuration::from_mins(3);
+/// The part of a drain timeout that is not spent waiting for another backend.
+const EVICTION_RESERVE: SignedDuration = SignedDuration::from_mins(2);
 
 /// Cordons the Node and evicts its Pods, until none is left or the drain times out.
 pub(super) fn step(
@@ -59,6 +61,10 @@ pub(super) fn step(
             blocked,
             deadline,
         } => {
+            // With `externalTrafficPolicy: Local`, traffic follows the Pods at once.
+            if deadline.is_none_or(|deadline| after(context.now, EVICTION_RESERVE) < deadline) {
+                load_balancers::wait_for_warm_up(context, machine)?;
+            }
             if !pods.is_empty() {
                 let node = machine.name.clone();
                 plan.push(Action::Evict { node, pods });

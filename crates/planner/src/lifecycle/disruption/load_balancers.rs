@@ -72,6 +72,16 @@ pub(crate) fn withdraw(
             "load balancer traffic to move to other machines".to_owned(),
         ));
     }
+    wait_for_warm_up(context, machine)
+}
+
+/// A machine that is still a backend during its drain is the last one of some mirror.
+pub(super) fn wait_for_warm_up(
+    context: &Context<'_>,
+    machine: &MachineView<'_>,
+) -> Result<(), Wait> {
+    let pod = machine.live_vmi().and_then(|vmi| vmi.launcher.as_ref());
+    let is_backend = pod.is_some_and(|pod| !pod.backend_labels.is_empty());
     match context.observed.warming_up.first() {
         Some(other) if is_backend => Err(Wait::For(format!(
             "the node ports of {other} to accept connections"
