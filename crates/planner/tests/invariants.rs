@@ -182,11 +182,23 @@ fn check_invariants(world: &World) -> Result<(), TestCaseError> {
     Ok(())
 }
 
+/// An evicted worker's Node stays ready until its VMI has stopped.
+fn settles(world: &mut World, max_ticks: u32) -> bool {
+    for _ in 0..100 {
+        let is_settled = world.run_until_settled(max_ticks);
+        let vmis = world.observe().instances;
+        if !is_settled || vmis.values().all(|vmi| !vmi.meta.deleting) {
+            return is_settled;
+        }
+    }
+    false
+}
+
 /// Clears all faults and checks that the guest becomes ready and idle without violations.
 fn ends_ready(mut world: World) -> Result<(), TestCaseError> {
     check_invariants(&world)?;
     world.heal();
-    let settled = world.run_until_settled(MAX_TICKS);
+    let settled = settles(&mut world, MAX_TICKS);
     check_invariants(&world)?;
     prop_assert!(
         settled,
@@ -195,6 +207,14 @@ fn ends_ready(mut world: World) -> Result<(), TestCaseError> {
         world.object_names(),
         world.log()
     );
+    // The first backup begins only once the guest is ready.
+    if world
+        .in_force()
+        .is_some_and(|own| own.spec.backup.is_some())
+    {
+        world.run_until(60, |_, _| false);
+    }
+    prop_assert_eq!(world.unfinished_work(), None, "{}", world.log());
     world.advance(30);
     prop_assert!(
         world.is_idle(),
@@ -258,7 +278,7 @@ proptest! {
     ) {
         let mut world = after(&steps, pairs::guest(members, true).seeded(seed));
         undo_operations(&mut world);
-        // An evicted worker's Node stays ready until its VMI has stopped.
+        // A hibernated guest resumes before its VMs are started by hand.
         world.run_until(30, |_, _| false);
         ends_ready(world)?;
     }

@@ -39,10 +39,27 @@ pub(in crate::world) struct History {
     evicted: BTreeMap<(String, String), Timestamp>,
     /// The pools that shrank in an edit that grew another, until they have this size again.
     replaced: BTreeMap<String, i32>,
+    /// The pools and `replaced` before the edits that status does not reflect yet.
+    unobserved: Option<(Vec<WorkerPool>, BTreeMap<String, i32>)>,
 }
 
 impl History {
+    /// Edits count as one until they take effect, which a restore or an invalid spec delays.
     pub(in crate::world) fn note_edit(&mut self, before: &[WorkerPool], cluster: &GuestCluster) {
+        let has_taken_effect = |pool: &WorkerPool| {
+            let mut all = cluster.status.iter().flat_map(|status| &status.workers);
+            let size = all
+                .find(|own| own.name == pool.name)
+                .and_then(|own| own.desired_replicas);
+            pool.autoscaling.is_some() || size.unwrap_or(0) == pool.replicas.unsigned_abs()
+        };
+        if before.iter().all(has_taken_effect) {
+            self.unobserved = None;
+        }
+        let (before, replaced) = &*self
+            .unobserved
+            .get_or_insert_with(|| (before.to_vec(), self.replaced.clone()));
+        self.replaced.clone_from(replaced);
         let after = &cluster.spec.workers;
         let exceeds = |pool: &WorkerPool, others: &[WorkerPool]| {
             let other = others.iter().find(|other| other.name == pool.name);
