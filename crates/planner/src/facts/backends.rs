@@ -77,6 +77,7 @@ fn labels_in_use(observed: &Observed) -> impl Iterator<Item = &String> {
 
 /// Returns the machines that are about to join other backends, with TCP node ports to probe first.
 /// A Node can be ready before its service proxy runs, and stays ready for a while after a restart.
+/// The proxy may also learn of a `Local` Service's new endpoint later than the operator.
 pub fn candidates<'a>(
     desired: &Desired,
     observed: &'a Observed,
@@ -87,23 +88,32 @@ pub fn candidates<'a>(
     let services = mirrored(desired, observed);
     let candidate = |(name, vmi): (&'a String, &'a Vmi)| {
         let node = observed.guest.known()?.nodes.get(name)?;
-        let is_new = launcher(vmi)?.backend_labels.is_empty();
-        let mut served = services
+        let labels = &launcher(vmi)?.backend_labels;
+        let (local, others): (Vec<&GuestService>, Vec<_>) = services
             .iter()
-            .filter(|service| service.is_served_on(name))
-            .peekable();
-        served.peek()?;
-        let ports = served.filter_map(|service| {
-            let tcp = service
-                .ports
-                .iter()
-                .find(|port| port.protocol.as_deref() == Some("TCP"))?;
-            u16::try_from(tcp.node_port?).ok()
-        });
-        (is_new && node.ready && is_eligible(desired, vmi, Some(node)))
-            .then(|| (name, vmi, ports.collect()))
+            .filter(|service| {
+                service.is_served_on(name) && !labels.contains(&service.backend_label())
+            })
+            .partition(|service| service.local_nodes.is_some());
+        let is_new = labels.is_empty() && !(local.is_empty() && others.is_empty());
+        let mut ports = tcp_ports(&local);
+        if is_new && ports.is_empty() {
+            ports = tcp_ports(&others);
+        }
+        ((is_new || !ports.is_empty()) && node.ready && is_eligible(desired, vmi, Some(node)))
+            .then_some((name, vmi, ports))
     };
     observed.instances.iter().filter_map(candidate).collect()
+}
+
+/// Returns one TCP node port of each Service that has any.
+fn tcp_ports(services: &[&GuestService]) -> Vec<u16> {
+    let first = |service: &&GuestService| {
+        let mut ports = service.ports.iter();
+        let tcp = ports.find(|port| port.protocol.as_deref() == Some("TCP"))?;
+        u16::try_from(tcp.node_port?).ok()
+    };
+    services.iter().filter_map(first).collect()
 }
 
 /// Returns the new labels of each machine whose backend labels must change.
@@ -178,7 +188,7 @@ fn tier(
         || context.is_migrating(machine);
     Some(if is_stopping && is_backend {
         Tier::Withdrawing
-    } else if is_stopping || context.observed.warming_up.contains(&machine.name) {
+    } else if is_stopping || (!is_backend && context.observed.warming_up.contains(&machine.name)) {
         Tier::Unverified
     } else {
         Tier::Ready

@@ -6,12 +6,14 @@ use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::labels;
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::spec::Topology;
-use guestcluster_planner::Action;
 use guestcluster_planner::action::Object;
+use guestcluster_planner::desired::Settings;
+use guestcluster_planner::load_balancers::backends::candidates;
 use guestcluster_planner::load_balancers::{
     GuestService, Limits, ServiceStatus, mirrors, published_ports,
 };
 use guestcluster_planner::observed::Probe;
+use guestcluster_planner::{Action, Desired};
 use guestcluster_testkit::build::ClusterBuilder;
 use guestcluster_testkit::{Fault, ReconcileFault, World, cluster};
 use rstest::rstest;
@@ -346,23 +348,65 @@ fn last_backend_waits_for_its_replacement_to_warm_up() {
     );
 }
 
-#[rstest]
-#[case::no_timeout(0, false)]
-#[case::long_timeout(600, false)]
-#[case::short_timeout(60, true)]
-fn last_backend_keeps_its_pods_while_the_next_warms_up(#[case] timeout: i32, #[case] evicts: bool) {
+/// Returns a guest whose only worker, the backend of a `Local` Service, is outdated.
+fn with_outdated_local_backend(drain_timeout: i32) -> World {
     let mut world = serving(cluster("g").workers("w", 1));
     world.services_mut()[0].local_nodes = Some([WORKERS[0].to_owned()].into());
     world.edit(|guest| {
         guest.spec.workers[0].machine.cpu += 1;
-        guest.spec.workers[0].drain_timeout_seconds = timeout;
+        guest.spec.workers[0].drain_timeout_seconds = drain_timeout;
     });
-    let is_eviction = |action: &Action| matches!(action, Action::Evict { .. });
-    until_planned(&mut world, is_eviction);
+    world
+}
+
+#[rstest]
+#[case(0, "Evict", true)]
+#[case(180, "SetDrain", true)]
+#[case(180, "Evict", false)]
+fn drain_of_local_backend_waits_for_warm_up(
+    #[case] timeout: i32,
+    #[case] step: &str,
+    #[case] waits: bool,
+) {
+    let mut world = with_outdated_local_backend(timeout);
+    let is_step = |action: &Action| action.id().starts_with(step);
+    until_planned(&mut world, is_step);
     let mut observed = world.observe();
     observed.warming_up.insert(WORKERS[1].to_owned());
     let plan = world.dry_run_with(&observed).0;
-    assert_eq!(plan.actions.iter().any(is_eviction), evicts);
+    assert_eq!(plan.actions.iter().any(is_step), !waits);
+}
+
+#[test]
+fn last_local_pod_stays_until_the_next_backend_is_labelled() {
+    let mut world = with_outdated_local_backend(0);
+    let evicts = |action: &Action| matches!(action, Action::Evict { .. });
+    until_planned(&mut world, evicts);
+    world.services_mut()[0].local_nodes = Some(WORKERS.map(str::to_owned).into());
+    assert!(!world.dry_run().0.actions.iter().any(evicts));
+    until_planned(&mut world, evicts);
+    assert_eq!(backends(&world), [WORKERS[1]]);
+}
+
+#[test]
+fn backend_is_probed_again_for_a_new_local_endpoint() {
+    let mut world = serving(two_workers());
+    let ports = json!([{ "port": 80, "nodePort": 30081, "protocol": "TCP" }]);
+    world
+        .services_mut()
+        .extend(service("local", &json!({ "spec": { "ports": ports } })));
+    world.services_mut()[1].local_nodes = Some([WORKERS[0].to_owned()].into());
+    run(&mut world);
+    world.services_mut()[1].local_nodes = Some(WORKERS.map(str::to_owned).into());
+    let mut observed = world.observe();
+    let (desired, _) = Desired::parse_partial(world.cluster().unwrap(), &Settings::default());
+    let probes = candidates(&desired, &observed).into_iter();
+    let probes: Vec<_> = probes.map(|(name, _, ports)| (&**name, ports)).collect();
+    assert_eq!(probes, [(WORKERS[1], vec![30081])]);
+    assert_eq!(world.dry_run_with(&observed).0.actions.len(), 1);
+    // Meanwhile it stays a backend of the other Service.
+    observed.warming_up.insert(WORKERS[1].to_owned());
+    assert_eq!(world.dry_run_with(&observed).0.actions, []);
 }
 
 #[test]

@@ -17,8 +17,6 @@ use crate::model::time::after;
 const REMEDIATION_DRAIN_TIMEOUT: SignedDuration = SignedDuration::from_secs(5);
 /// A broken driver, or a DaemonSet's volume, must not block a drain. Deleting a VM frees its volumes too.
 const DETACH_TIMEOUT: SignedDuration = SignedDuration::from_mins(3);
-/// The part of a drain timeout that is not spent waiting for another backend.
-const EVICTION_RESERVE: SignedDuration = SignedDuration::from_mins(2);
 
 /// Cordons the Node and evicts its Pods, until none is left or the drain times out.
 pub(super) fn step(
@@ -42,11 +40,16 @@ pub(super) fn step(
         drain_timeout(context.desired, context.previous, &machine.pool)
     };
     let pods = guest.pods.get(&machine.name).map(Vec::as_slice);
+    let has_local_traffic = load_balancers::has_local_traffic(machine);
     match drain_step(node, pods, timeout, context.now) {
         DrainStep::NodeNotReady => Ok(()),
         DrainStep::Done => wait_for_detach(context, plan, machine, node, timeout),
         DrainStep::Cordon => {
             load_balancers::wait_for_kube_proxy(context, machine)?;
+            // After the cordon, a wait would use up the Pods' time to stop.
+            if has_local_traffic && timeout.is_some() && !reason.is_remediation() {
+                load_balancers::wait_for_warm_up(context, machine)?;
+            }
             plan.push(Action::SetDrain {
                 node: machine.name.clone(),
                 uid: node.uid.clone(),
@@ -61,9 +64,8 @@ pub(super) fn step(
             blocked,
             deadline,
         } => {
-            // With `externalTrafficPolicy: Local`, traffic follows the Pods at once.
-            if deadline.is_none_or(|deadline| after(context.now, EVICTION_RESERVE) < deadline) {
-                load_balancers::wait_for_warm_up(context, machine)?;
+            if has_local_traffic && timeout.is_none() {
+                load_balancers::withdraw(context, plan, machine)?;
             }
             if !pods.is_empty() {
                 let node = machine.name.clone();
@@ -75,18 +77,28 @@ pub(super) fn step(
             let Some(errors) = blocked else {
                 return Err(Wait::For(format!("Pods to be evicted ({remaining} left)")));
             };
-            let mut message = format!("Drain of {} is blocked by {errors}", machine.name);
-            if timeout.is_none() && context.desired.pool(&machine.pool).is_none() {
-                message = format!(
-                    "{message}. To limit the wait, add pool {} again with replicas: 0 and a \
-                     drainTimeoutSeconds",
-                    machine.pool
-                );
-            }
-            plan.block(Reason::DrainBlocked, message);
+            report_blocked(context, plan, machine, timeout, &errors);
             Err(Wait::For(format!("its drain, blocked by {errors}")))
         }
     }
+}
+
+fn report_blocked(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    machine: &MachineView<'_>,
+    timeout: Option<SignedDuration>,
+    errors: &str,
+) {
+    let mut message = format!("Drain of {} is blocked by {errors}", machine.name);
+    if timeout.is_none() && context.desired.pool(&machine.pool).is_none() {
+        message = format!(
+            "{message}. To limit the wait, add pool {} again with replicas: 0 and a \
+                     drainTimeoutSeconds",
+            machine.pool
+        );
+    }
+    plan.block(Reason::DrainBlocked, message);
 }
 
 /// Waits until the CSI driver has detached the volumes of the evicted Pods.

@@ -1,6 +1,6 @@
 //! Moves LoadBalancer traffic off a machine before it stops.
 
-use guestcluster_api::labels::Role;
+use guestcluster_api::labels::{BACKEND, Role};
 use guestcluster_api::names;
 use k8s_openapi::jiff::SignedDuration;
 
@@ -75,7 +75,14 @@ pub(crate) fn withdraw(
     wait_for_warm_up(context, machine)
 }
 
-/// A machine that is still a backend during its drain is the last one of some mirror.
+/// With `externalTrafficPolicy: Local`, traffic leaves with the Pods, even for a machine that cannot
+/// forward it yet.
+pub(super) fn has_local_traffic(machine: &MachineView<'_>) -> bool {
+    let pod = machine.live_vmi().and_then(|vmi| vmi.launcher.as_ref());
+    pod.is_some_and(|pod| pod.backend_labels.iter().any(|label| label != BACKEND))
+}
+
+/// Makes a backend wait until the new ones accept connections.
 pub(super) fn wait_for_warm_up(
     context: &Context<'_>,
     machine: &MachineView<'_>,

@@ -28,6 +28,8 @@ pub struct State {
     pub(super) watch: Option<Watch>,
     /// Until when each new backend is probed, by VMI UID.
     warm_up: BTreeMap<String, Instant>,
+    /// The ports of each one's last successful probe, by VMI UID.
+    accepted: BTreeMap<String, Vec<u16>>,
 }
 
 #[derive(Debug)]
@@ -58,13 +60,15 @@ impl State {
         now: Instant,
     ) -> BTreeSet<String> {
         let previous = std::mem::take(&mut self.warm_up);
-        candidates.retain(|(_, vmi, _)| {
+        self.accepted
+            .retain(|uid, _| candidates.iter().any(|(_, vmi, _)| vmi.meta.uid == *uid));
+        candidates.retain(|(_, vmi, ports)| {
             let deadline = previous
                 .get(&vmi.meta.uid)
                 .copied()
                 .unwrap_or(now + WARM_UP_TIMEOUT);
             self.warm_up.insert(vmi.meta.uid.clone(), deadline);
-            now < deadline
+            now < deadline && self.accepted.get(&vmi.meta.uid) != Some(ports)
         });
         let mut warming_up: BTreeSet<_> = candidates
             .iter()
@@ -75,9 +79,9 @@ impl State {
             .take(MAX_PROBED_MACHINES)
             .map(|(_, vmi, ports)| accepts_any(vmi, ports));
         let results = futures::future::join_all(probes).await;
-        for ((name, vmi, _), accepts) in candidates.iter().zip(results) {
+        for ((name, vmi, ports), accepts) in candidates.iter().zip(results) {
             if accepts {
-                self.warm_up.insert(vmi.meta.uid.clone(), now);
+                self.accepted.insert(vmi.meta.uid.clone(), ports.clone());
                 warming_up.remove(*name);
             }
         }
@@ -123,6 +127,10 @@ mod tests {
         assert!(!is_warm(&mut state, now).await);
         assert!(is_warm(&mut state, now + WARM_UP_TIMEOUT).await);
         let _listener = socket.listen(1).unwrap();
-        assert!(is_warm(&mut State::default(), now).await);
+        let mut state = State::default();
+        assert!(is_warm(&mut state, now).await);
+        // The next probe may be for another Service.
+        let next = state.probe_backends(vec![(&name, &vmi, Vec::new())], now);
+        assert_eq!(next.await.len(), 1);
     }
 }
