@@ -180,7 +180,9 @@ impl<'c, 'a> Budget<'c, 'a> {
             let is_needed = if other.pool == machine.pool {
                 is_short
             } else {
-                is_last || is_restarting(other)
+                // The removal of a worker that is down may yet be cancelled.
+                let may_return = other.joined_before() && !other.is_up() && !other.is_leaving();
+                is_last || is_restarting(other) || may_return
             };
             other.role == Role::Worker
                 && is_needed

@@ -83,6 +83,19 @@ fn host_drain_waits_for_restarted_workers(
     assert_eq!(on_first_host(&world), 0);
 }
 
+#[test]
+fn eviction_waits_for_worker_whose_removal_is_cancelled() {
+    let mut world = guest(&[1, 2]);
+    world.step(Step::RemoveWorker);
+    world.reconcile(ReconcileFault::None);
+    assert_eq!(departures(&world, &world.observe()), ["prod-general-1"]);
+    world.step(Step::StartMaintenance(0, 2));
+    world.power_cycle("prod-general-1");
+    world.step(Step::AddWorker);
+    world.advance(1);
+    assert_eq!(watch(&mut world).0, 2, "{}", world.log());
+}
+
 /// A clock that is behind hides the report, but cannot keep the worker out of service.
 #[test]
 fn restarted_worker_is_ready_once_its_new_kubelet_has_reported() {
