@@ -1,6 +1,7 @@
 //! Regression tests for bugs found by simulation.
 
 use guestcluster_planner::machines::recorded;
+use guestcluster_planner::observed::Probe;
 use guestcluster_testkit::build::ClusterBuilder;
 use guestcluster_testkit::model::RECONCILE;
 use guestcluster_testkit::{ReconcileFault, Step, Transition, World, cluster, guest_infra};
@@ -68,13 +69,11 @@ fn removal_from_etcd_outlasts_failed_probe() {
         leaving(world).is_some_and(|machine| !world.is_voter(&machine))
     });
     let removed = leaving(&world).unwrap();
-    world.step(Step::DisconnectGuest);
-    world.reconcile(ReconcileFault::None);
-    assert_eq!(leaving(&world).as_ref(), Some(&removed), "{}", world.log());
-    world.step(Step::ReconnectGuest);
-    world.set_strategy(&removed, "Halted");
-    settle(&mut world);
-    assert_eq!(world.status().control_plane.machines.len(), 1);
+    let mut observed = world.observe();
+    observed.etcd = Probe::Unreachable("timed out".to_owned());
+    let (plan, _) = world.dry_run_with(&observed);
+    assert_eq!(plan.actions, []);
+    assert!(plan.departures.unwrap().contains_key(&removed));
 }
 
 #[test]
@@ -101,6 +100,22 @@ fn replaces_former_member_after_status_is_lost() {
         world.running(),
         ["prod-cp-2", "prod-cp-3", "prod-cp-4", "prod-general-1"]
     );
+}
+
+#[test]
+fn surplus_machine_does_not_boot_without_surge() {
+    let mut world = settled(cluster("prod").workers("general", 0));
+    world.step(Step::ReplaceWorkers(0, 1));
+    world.step(Step::DisconnectGuest);
+    world.run_until(60, |_, _| false);
+    world.step(Step::AddWorker);
+    run_until(&mut world, |world| {
+        world.log().contains("prod-general-1-root")
+    });
+    world.step(Step::RemoveWorker);
+    world.step(Step::ReconnectGuest);
+    settle(&mut world);
+    assert!(!world.log().contains("VirtualMachine prod-general-1"));
 }
 
 #[test]

@@ -94,7 +94,10 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     for machine in context.machines.values() {
         let is_selected = selected.contains(&&machine.name);
         let is_removed = machine.is_leaving() || machine.phase() == Phase::Failed;
-        if !is_selected && !is_removed && !machine.is_unmanaged() {
+        // If no other API server is ready, this one may be the only one that can serve.
+        let stays_out =
+            may_have_left_etcd(context, machine) && traffic::has_other_backend(context, machine);
+        if !is_selected && !is_removed && !stays_out && !machine.is_unmanaged() {
             return_to_service(context, plan, machine);
         }
     }
@@ -105,6 +108,7 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
 /// may be stopped with it.
 fn may_have_left_etcd(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     machine.role == Role::ControlPlane
+        && machine.removal_reason().is_some()
         && machine.joined_before()
         && !machine.is_stopped()
         && context.observed.etcd.known().is_none()

@@ -86,11 +86,12 @@ pub(super) fn waits_for_shutdown(
     let is_planned =
         |a: &&Action| matches!(a, Action::WriteUserData(data) if data.pool == pool.name);
     let taken = placed().count() + plan.inner.actions.iter().filter(is_planned).count();
-    let Some(old) = placed()
-        .find(|m| m.is_leaving())
-        .filter(|_| count(taken) >= pool.replicas)
-    else {
+    if count(taken) < pool.replicas {
         return false;
+    }
+    // Without one that leaves, the pool has a surplus, which a scale-down removes and reports.
+    let Some(old) = placed().find(|m| m.is_leaving()) else {
+        return true;
     };
     let reason = old
         .removal_reason()

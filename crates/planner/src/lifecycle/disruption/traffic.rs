@@ -46,7 +46,7 @@ fn remove_from_endpoint(
         let mut others = context.machines.values().filter(|m| m.name != machine.name);
         !others.any(|m| m.role == Role::ControlPlane && m.phase() == Phase::Ready)
     } else {
-        backends.iter().all(|backend| Some(backend) == address)
+        !has_other_backend(context, machine)
     };
     if pod.serving && is_last {
         return Ok(());
@@ -122,6 +122,15 @@ pub(super) fn add_to_endpoint(
             out_since: None,
         });
     }
+}
+
+pub(super) fn has_other_backend(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+    let address = machine.instance.and_then(|vmi| vmi.address.as_ref());
+    context
+        .observed
+        .serving
+        .iter()
+        .any(|backend| Some(backend) != address)
 }
 
 /// Returns whether the machine is the endpoint's only backend, without which no replacement could
