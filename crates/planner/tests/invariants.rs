@@ -182,13 +182,20 @@ fn check_invariants(world: &World) -> Result<(), TestCaseError> {
     Ok(())
 }
 
-/// An evicted worker's Node stays ready until its VMI has stopped.
+/// An evicted worker's Node stays ready until its VMI has stopped, and the first backup and a class's
+/// rollout begin only once the guest is ready.
 fn settles(world: &mut World, max_ticks: u32) -> bool {
-    for _ in 0..100 {
+    for _ in 0..max_ticks {
         let is_settled = world.run_until_settled(max_ticks);
         let vmis = world.observe().instances;
-        if !is_settled || vmis.values().all(|vmi| !vmi.meta.deleting) {
-            return is_settled;
+        if !is_settled {
+            return false;
+        }
+        if vmis.values().all(|vmi| !vmi.meta.deleting)
+            && !world.has_backup_in_progress()
+            && world.unfinished_work().is_none()
+        {
+            return true;
         }
     }
     false
@@ -207,14 +214,6 @@ fn ends_ready(mut world: World) -> Result<(), TestCaseError> {
         world.object_names(),
         world.log()
     );
-    // The first backup begins only once the guest is ready.
-    if world
-        .in_force()
-        .is_some_and(|own| own.spec.backup.is_some())
-    {
-        world.run_until(60, |_, _| false);
-    }
-    prop_assert_eq!(world.unfinished_work(), None, "{}", world.log());
     world.advance(30);
     prop_assert!(
         world.is_idle(),

@@ -139,6 +139,14 @@ impl World {
         })
     }
 
+    /// Whether the backup controller has a Pod or a next step.
+    pub fn has_backup_in_progress(&self) -> bool {
+        let (own, mut next) = (&self.controllers.backups, self.clone());
+        next.controllers.backups.wake();
+        next.run_controllers();
+        next.controllers.backups.writes > own.writes || !own.pods.is_empty()
+    }
+
     pub(super) fn unfinished_backups(&self) -> Option<&'static str> {
         let cluster = self.in_force()?;
         let policy = cluster

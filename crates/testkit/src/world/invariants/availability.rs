@@ -44,8 +44,7 @@ pub(in crate::world) struct History {
 }
 
 impl History {
-    /// Edits count as one until they take effect, which a restore or an invalid spec delays.
-    pub(in crate::world) fn note_edit(&mut self, before: &[WorkerPool], cluster: &GuestCluster) {
+    fn note_status(&mut self, pools: &[WorkerPool], cluster: &GuestCluster) {
         let has_taken_effect = |pool: &WorkerPool| {
             let mut all = cluster.status.iter().flat_map(|status| &status.workers);
             let size = all
@@ -53,9 +52,14 @@ impl History {
                 .and_then(|own| own.desired_replicas);
             pool.autoscaling.is_some() || size.unwrap_or(0) == pool.replicas.unsigned_abs()
         };
-        if before.iter().all(has_taken_effect) {
+        if pools.iter().all(has_taken_effect) {
             self.unobserved = None;
         }
+    }
+
+    /// Edits count as one until they take effect, which a restore or an invalid spec delays.
+    pub(in crate::world) fn note_edit(&mut self, before: &[WorkerPool], cluster: &GuestCluster) {
+        self.note_status(before, cluster);
         let (before, replaced) = &*self
             .unobserved
             .get_or_insert_with(|| (before.to_vec(), self.replaced.clone()));
@@ -95,6 +99,11 @@ impl World {
     }
 
     pub(in crate::world) fn note_workers(&mut self, may_go_stale: bool) {
+        if let Some(cluster) = &self.cluster {
+            self.invariants
+                .workers
+                .note_status(&cluster.spec.workers, cluster);
+        }
         let states = self.workers().map(|name| (name.clone(), self.state(name)));
         self.invariants.workers.observed = may_go_stale.then(|| states.collect());
     }
