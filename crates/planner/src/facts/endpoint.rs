@@ -41,6 +41,17 @@ pub(crate) fn in_use(
     }
 }
 
+/// Returns whether the endpoint may be that of a cancelled restore, as no certificate has been read.
+pub(crate) fn is_unconfirmed(context: &Context<'_>) -> bool {
+    let is_read = |name| context.observed.certificates.contains_key(name);
+    is_restore_undone(context.previous) && !context.machines.keys().any(is_read)
+}
+
+fn is_restore_undone(status: &GuestClusterStatus) -> bool {
+    let phase = status.restore.as_ref().map(|restore| restore.phase);
+    matches!(phase, Some(RestorePhase::Cancelled | RestorePhase::Failed))
+}
+
 /// A restore changes the host at once. The machines that come back if it is cancelled do not know it.
 fn before_restore(
     observed: &Observed,
@@ -48,8 +59,7 @@ fn before_restore(
     machines: &BTreeMap<String, MachineView<'_>>,
     host: &str,
 ) -> Option<(String, u16)> {
-    let phase = previous.restore.as_ref()?.phase;
-    let is_undone = matches!(phase, RestorePhase::Cancelled | RestorePhase::Failed);
+    let is_undone = is_restore_undone(previous);
     let lacks_host = |m: &&MachineView<'_>| {
         let certificate = observed.certificates.get(&m.name);
         is_undone && !m.is_leaving() && certificate.is_some_and(|own| !has_san(&own.names, host))

@@ -199,3 +199,22 @@ fn restore_has_the_etcdutl_of_its_rehearsal(#[case] version: &str, #[case] is_se
     let image = pod["spec"]["initContainers"][1]["image"].as_str();
     assert_eq!(image, is_served.then_some("mirror/etcd:3.6.8-0"));
 }
+
+#[test]
+fn cancelled_restore_moves_no_endpoint_before_a_certificate_is_read() {
+    let mut world = settled(prod().build());
+    world.take_backup();
+    world.request_restore(None);
+    reach(&mut world, Stopping);
+    world.step(guestcluster_testkit::Step::Rename(0));
+    reach(&mut world, RestorePhase::Joining);
+    world.cancel_restore();
+    reach(&mut world, Cancelled);
+    world.advance(30);
+    let mut observed = world.observe();
+    assert!(observed.guest.known().is_some());
+    observed.certificates.clear();
+    let (plan, _) = world.dry_run_with(&observed);
+    let moves = |action: &Action| matches!(action, Action::MoveEndpoint { .. });
+    assert!(!plan.actions.iter().any(moves), "{:#?}", plan.actions);
+}
