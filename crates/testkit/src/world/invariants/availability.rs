@@ -47,10 +47,13 @@ impl History {
     fn note_status(&mut self, pools: &[WorkerPool], cluster: &GuestCluster) {
         let has_taken_effect = |pool: &WorkerPool| {
             let mut all = cluster.status.iter().flat_map(|status| &status.workers);
-            let size = all
-                .find(|own| own.name == pool.name)
-                .and_then(|own| own.desired_replicas);
-            pool.autoscaling.is_some() || size.unwrap_or(0) == pool.replicas.unsigned_abs()
+            let own = all.find(|own| own.name == pool.name);
+            // A pool keeps the autoscaler's size after autoscaling is turned off.
+            let is_autoscaled =
+                pool.autoscaling.is_some() || own.is_some_and(|own| own.autoscaling.is_some());
+            is_autoscaled
+                || own.and_then(|own| own.desired_replicas).unwrap_or(0)
+                    == pool.replicas.unsigned_abs()
         };
         if pools.iter().all(has_taken_effect) {
             self.unobserved = None;
