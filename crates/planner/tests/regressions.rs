@@ -1,5 +1,6 @@
 //! Regression tests for bugs found by simulation.
 
+use guestcluster_planner::Action;
 use guestcluster_planner::machines::recorded;
 use guestcluster_planner::observed::Probe;
 use guestcluster_testkit::build::ClusterBuilder;
@@ -116,6 +117,30 @@ fn surplus_machine_does_not_boot_without_surge() {
     world.step(Step::ReconnectGuest);
     settle(&mut world);
     assert!(!world.log().contains("VirtualMachine prod-general-1"));
+}
+
+#[test]
+fn new_machine_boots_if_a_scale_down_takes_the_cordoned_one() {
+    let mut world = settled(cluster("prod").workers("general", 1));
+    world.edit(|cluster| {
+        let rollout = &mut cluster.spec.workers[0].rollout;
+        (rollout.max_surge, rollout.max_unavailable) = (0, 1);
+    });
+    world.step(Step::DisconnectGuest);
+    world.run_until(60, |_, _| false);
+    world.step(Step::AddWorker);
+    run_until(&mut world, |world| {
+        world.log().contains("prod-general-2-root")
+    });
+    world.node_mut("prod-general-1").unwrap().unschedulable = true;
+    world.step(Step::RemoveWorker);
+    world.step(Step::ReconnectGuest);
+    run_until(&mut world, |world| {
+        world.log().contains("prod-general-1: Surplus")
+    });
+    let actions = world.dry_run().0.actions;
+    let boots = |action: &Action| matches!(action, Action::WriteUserData(_));
+    assert!(actions.iter().any(boots), "{actions:#?}");
 }
 
 #[test]

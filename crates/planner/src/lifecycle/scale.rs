@@ -85,13 +85,14 @@ pub(super) fn waits_for_shutdown(
     let placed = || context.machines.values().filter(has_place);
     let is_planned =
         |a: &&Action| matches!(a, Action::WriteUserData(data) if data.pool == pool.name);
-    let taken = placed().count() + plan.inner.actions.iter().filter(is_planned).count();
-    if count(taken) < pool.replicas {
+    let planned = plan.inner.actions.iter().filter(is_planned).count();
+    if count(placed().count() + planned) < pool.replicas {
         return false;
     }
-    // Without one that leaves, the pool has a surplus, which a scale-down removes and reports.
     let Some(old) = placed().find(|m| m.is_leaving()) else {
-        return true;
+        // The new machine is surplus, unless a scale-down takes another, whose Pods then need it.
+        let stays = |m: &&MachineView<'_>| m.removal_reason() != Some(DisruptionReason::Surplus);
+        return count(placed().filter(stays).count() + planned) >= pool.replicas;
     };
     let reason = old
         .removal_reason()
