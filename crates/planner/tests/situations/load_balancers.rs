@@ -362,7 +362,8 @@ fn with_outdated_local_backend(drain_timeout: i32) -> World {
 #[rstest]
 #[case(0, "Evict", true)]
 #[case(180, "SetDrain", true)]
-#[case(180, "Evict", false)]
+#[case(180, "Evict", true)]
+#[case(10, "Evict", false)]
 fn drain_of_local_backend_waits_for_warm_up(
     #[case] timeout: i32,
     #[case] step: &str,

@@ -64,7 +64,7 @@ pub(super) fn step(
             blocked,
             deadline,
         } => {
-            if has_local_traffic && timeout.is_none() {
+            if has_local_traffic && has_time_to_spare(context, node, timeout) {
                 load_balancers::withdraw(context, plan, machine)?;
             }
             if !pods.is_empty() {
@@ -81,6 +81,17 @@ pub(super) fn step(
             Err(Wait::For(format!("its drain, blocked by {errors}")))
         }
     }
+}
+
+/// Nine tenths of a timeout are left to the Pods.
+fn has_time_to_spare(
+    context: &Context<'_>,
+    node: &GuestNode,
+    timeout: Option<SignedDuration>,
+) -> bool {
+    node.drained_since
+        .zip(timeout)
+        .is_none_or(|(since, timeout)| context.now < after(since, timeout / 10))
 }
 
 fn report_blocked(
