@@ -105,7 +105,7 @@ fn report_blocked(
     if timeout.is_none() && context.desired.pool(&machine.pool).is_none() {
         message = format!(
             "{message}. To limit the wait, add pool {} again with replicas: 0 and a \
-                     drainTimeoutSeconds",
+             drainTimeoutSeconds",
             machine.pool
         );
     }
