@@ -116,9 +116,15 @@ pub(crate) fn move_endpoint(context: &Context<'_>, plan: &mut PlanBuilder) -> Fl
     if let Some(configured) = context.initialised_guest().and_then(|g| g.server.as_ref())
         && let Some(server) = context.endpoint.as_ref().map(endpoint::server)
         && *configured != server
-        && !endpoint::is_unconfirmed(context)
     {
-        plan.push(Action::MoveEndpoint { server });
+        if endpoint::is_unconfirmed(context) {
+            let message = format!(
+                "Waiting to read an API server's certificate before moving the endpoint to {server}"
+            );
+            plan.block(Reason::Outdated, message);
+        } else {
+            plan.push(Action::MoveEndpoint { server });
+        }
     }
     Flow::Next
 }

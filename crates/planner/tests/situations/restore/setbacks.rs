@@ -210,11 +210,19 @@ fn cancelled_restore_moves_no_endpoint_before_a_certificate_is_read() {
     reach(&mut world, RestorePhase::Joining);
     world.cancel_restore();
     reach(&mut world, Cancelled);
-    world.advance(30);
+    until(&mut world, |world| world.observe().guest.known().is_some());
     let mut observed = world.observe();
-    assert!(observed.guest.known().is_some());
+    // A guest that is taken back during a restore can publish the new host early.
+    let kubeconfig = observed.secrets.get_mut("prod-kubeconfig").unwrap();
+    kubeconfig.server = Some("api-0.example.com:6443".to_owned());
+    let waits = |observed: &guestcluster_planner::Observed| {
+        let (plan, _) = world.dry_run_with(observed);
+        let moves = |action: &Action| matches!(action, Action::MoveEndpoint { .. });
+        assert!(!plan.actions.iter().any(moves), "{:#?}", plan.actions);
+        let mut causes = plan.holds.iter().map(|blocker| &blocker.message);
+        causes.any(|cause| cause.contains("API server's certificate"))
+    };
+    assert!(!waits(&observed));
     observed.certificates.clear();
-    let (plan, _) = world.dry_run_with(&observed);
-    let moves = |action: &Action| matches!(action, Action::MoveEndpoint { .. });
-    assert!(!plan.actions.iter().any(moves), "{:#?}", plan.actions);
+    assert!(waits(&observed));
 }
