@@ -477,3 +477,17 @@ fn name_of_an_outdated_disk_is_not_reused_after_a_take_back() {
     world.advance(30);
     settle(&mut world);
 }
+
+#[test]
+fn deletion_reports_nothing_as_not_yet_created() {
+    let mut world = settled(prod());
+    world.delete_cluster();
+    world.delete_secret("prod-kubeconfig");
+    run_until(&mut world, |world| {
+        let status = world.cluster().and_then(|cluster| cluster.status.as_ref());
+        for condition in status.iter().flat_map(|status| &status.conditions) {
+            assert!(!condition.message.contains("created yet"), "{condition:?}");
+        }
+        world.cluster().is_none()
+    });
+}

@@ -186,6 +186,14 @@ fn keep_during_startup(
         .unwrap_or(verdict)
 }
 
+fn missing(facts: &Facts<'_>, object: &str) -> String {
+    if facts.desired.is_being_removed() {
+        format!("{object} does not exist, because the cluster is being deleted")
+    } else {
+        format!("{object} has not been created yet")
+    }
+}
+
 fn parse(condition: &Condition) -> Option<Verdict> {
     let statuses = [Status::True, Status::False, Status::Unknown];
     let status = statuses

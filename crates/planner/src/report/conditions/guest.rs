@@ -44,7 +44,7 @@ fn first_machine(facts: &Facts<'_>) -> String {
         .values()
         .find(|m| m.role == Role::ControlPlane && m.vm.is_some() && !m.is_waiting());
     match first {
-        None => "The first control-plane VM has not been created yet".to_owned(),
+        None => super::missing(facts, "The first control-plane VM"),
         Some(machine) => machine.state(),
     }
 }

@@ -301,7 +301,7 @@ pub(super) fn certificates(facts: &Facts<'_>) -> Verdict {
             .unwrap_or_else(|| yes(Reason::Settled, "All CA Secrets and the kubeconfig exist")),
         Some(name) => no(
             Reason::CertificatesPending,
-            format!("Secret {name} has not been created yet"),
+            super::missing(facts, &format!("Secret {name}")),
         ),
     }
 }
@@ -317,7 +317,7 @@ pub(super) fn endpoint_ready(facts: &Facts<'_>) -> Verdict {
         return blocked_by(facts, &[Reason::EndpointPending]).unwrap_or_else(|| {
             no(
                 Reason::EndpointPending,
-                "The endpoint Service has not been created yet",
+                super::missing(facts, "The endpoint Service"),
             )
         });
     };

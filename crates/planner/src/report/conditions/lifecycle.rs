@@ -101,6 +101,7 @@ pub(super) fn up_to_date(facts: &Facts<'_>) -> Verdict {
         hashes.filter(|hash| !current.contains(*hash)).count()
     });
     match (vms().count(), outdated.sum::<usize>()) {
+        (0, _) if facts.desired.is_being_removed() => unknown(Reason::Pending, "No VMs are left"),
         (0, _) => unknown(Reason::Pending, "No VMs created yet"),
         (_, 0) => blocked_by(facts, &[Reason::AddonsOutdated])
             .or_else(|| baking::refresh(facts))
