@@ -77,7 +77,7 @@ impl State {
         let probes = candidates
             .iter()
             .take(MAX_PROBED_MACHINES)
-            .map(|(_, vmi, ports)| accepts_any(vmi, ports));
+            .map(|(_, vmi, ports)| self.probe(vmi, ports));
         let results = futures::future::join_all(probes).await;
         for ((name, vmi, ports), accepts) in candidates.iter().zip(results) {
             if accepts {
@@ -87,23 +87,31 @@ impl State {
         }
         warming_up
     }
-}
 
-async fn accepts_any(vmi: &Vmi, ports: &[u16]) -> bool {
-    let Some(ip) = vmi.address.as_deref() else {
-        return false;
-    };
-    let attempts: FuturesUnordered<_> = ports
-        .iter()
-        .map(|port| TcpStream::connect((ip, *port)))
-        .collect();
-    let accepted = attempts.any(|result| std::future::ready(result.is_ok()));
-    timeout(CONNECT_TIMEOUT, accepted).await.unwrap_or(false)
+    /// One port shows that the service proxy runs. It learns of each `Local` endpoint separately.
+    async fn probe(&self, vmi: &Vmi, ports: &[u16]) -> bool {
+        let Some(ip) = vmi.address.as_deref() else {
+            return false;
+        };
+        let mut services = self.services.answer.known().into_iter().flatten();
+        let is_local =
+            services.any(|service| ports.iter().any(|port| service.has_local_port(*port)));
+        let needed = if is_local { ports.len() } else { 1 };
+        let attempts: FuturesUnordered<_> = ports
+            .iter()
+            .map(|port| TcpStream::connect((ip, *port)))
+            .collect();
+        let accepted = attempts.filter(|result| std::future::ready(result.is_ok()));
+        timeout(CONNECT_TIMEOUT, accepted.take(needed).count()).await == Ok(needed)
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use guestcluster_planner::load_balancers::Limits;
     use guestcluster_shell::clock::monotonic;
+    use rstest::rstest;
+    use serde_json::json;
     use tokio::net::TcpSocket;
 
     use super::*;
@@ -132,5 +140,38 @@ mod tests {
         // The next probe may be for another Service.
         let next = state.probe_backends(vec![(&name, &vmi, Vec::new())], now);
         assert_eq!(next.await.len(), 1);
+    }
+
+    #[rstest]
+    #[case("Cluster", true)]
+    #[case("Local", false)]
+    #[tokio::test]
+    async fn every_local_port_must_accept(#[case] policy: &str, #[case] one_suffices: bool) {
+        let [first, second] = [(); 2].map(|()| TcpSocket::new_v4().unwrap());
+        let ports = [&first, &second].map(|socket| {
+            socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+            socket.local_addr().unwrap().port()
+        });
+        let services = ports.map(|port| {
+            let service = json!({
+                "metadata": { "namespace": "n", "name": format!("s{port}") },
+                "spec": {
+                    "type": "LoadBalancer",
+                    "externalTrafficPolicy": policy,
+                    "ports": [{ "port": 80, "nodePort": port }],
+                },
+            });
+            GuestService::new(serde_json::from_value(service).unwrap(), &Limits::default()).unwrap()
+        });
+        let mut state = State::default();
+        state.services.answer = Probe::Known(services.into());
+        let vmi = Vmi {
+            address: Some("127.0.0.1".to_owned()),
+            ..Vmi::default()
+        };
+        let _first = first.listen(2).unwrap();
+        assert_eq!(state.probe(&vmi, &ports).await, one_suffices);
+        let _second = second.listen(2).unwrap();
+        assert!(state.probe(&vmi, &ports).await);
     }
 }
