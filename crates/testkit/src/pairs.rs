@@ -330,15 +330,14 @@ fn check_data(world: &World, operations: &[Operation]) -> Result<(), String> {
             Operation::RestorePatch | Operation::RefusedRestore
         )
     });
-    let patched = if is_restored
-        && has_patch
-        && spec.workers[1]
-            .autoscaling
-            .is_none_or(|range| range.max_replicas == 1)
-    {
-        2
-    } else {
-        0
+    let is_limited = spec.workers[1]
+        .autoscaling
+        .is_none_or(|range| range.max_replicas == 1);
+    let patched = match (is_restored && has_patch, is_limited) {
+        (false, _) => 0,
+        (true, true) => 2,
+        // A later edit of the autoscaled pool leaves the other one empty.
+        (true, false) => usize::from(spec.workers[0].replicas == 0),
     };
     let asked: usize = operations.iter().map(|operation| operation.deletes()).sum();
     let lost = WORKERS.iter().filter(|name| {

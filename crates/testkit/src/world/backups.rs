@@ -162,7 +162,12 @@ impl World {
         if all.is_empty() {
             Some("no backup was attempted")
         } else {
-            (scheduled.count() > policy.keep as usize).then_some("retention keeps too many backups")
+            // Retention spares the newest backup that passed a rehearsal.
+            let proven = history.proven().and_then(|(entry, _)| entry.backup.uid());
+            let mut older = scheduled.skip(policy.keep as usize);
+            older
+                .any(|entry| entry.backup.uid() != proven)
+                .then_some("retention keeps too many backups")
         }
     }
 }
