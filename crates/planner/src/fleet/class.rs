@@ -82,14 +82,11 @@ pub fn admit_existing(input: &Admission<'_>, tenant: Option<&str>) -> Option<App
     if let Some(frozen) = frozen(cluster) {
         return Some(frozen);
     }
+    let decide = |cluster: &GuestCluster| decide(&Admission { cluster, ..*input }, tenant);
     let Some(before) = edit::withdrawn(cluster) else {
-        return edit::remember(cluster, decide(input, tenant));
+        return edit::remember(cluster, decide);
     };
-    let input = Admission {
-        cluster: &before,
-        ..*input
-    };
-    edit::remember(&before, decide(&input, tenant)).map(|next| edit::keep_held(cluster, next))
+    edit::remember(&before, decide).map(|next| edit::keep_held(cluster, next))
 }
 
 fn decide(input: &Admission<'_>, tenant: Option<&str>) -> Option<AppliedClass> {

@@ -29,8 +29,8 @@ use super::gateway::Gateway;
 use super::load_balancers::limits::Limits;
 use super::volumes::CsiSettings;
 
-pub(crate) use in_force::was_in_force;
 pub use in_force::{Source, put_in_force};
+pub(crate) use in_force::{reverted, was_in_force};
 pub use pool::{NodeSettings, Pool, placement_requirements};
 pub use read_only::InForce;
 pub(crate) use release::Release;

@@ -95,6 +95,19 @@ fn cancelled_patch_returns_a_tenant_to_a_size_above_its_quota() {
     assert!(world.is_true(ConditionType::Accepted));
 }
 
+#[test]
+fn guest_that_got_a_class_meanwhile_returns_from_a_refused_patch() {
+    let world = after(&[
+        Step::Inject(Fault::BackupUnreadable, true),
+        Step::Restore(RestoreKind::Shrinking),
+        Step::AddClass,
+        Step::LimitQuota(true),
+        Step::CancelRestore,
+    ]);
+    assert_eq!(world.running(), MACHINES);
+    assert!(world.is_ready() && world.is_true(ConditionType::Accepted));
+}
+
 /// No admission policy sees the content of `revertPatch`.
 #[test]
 fn revert_patch_cannot_put_another_spec_in_force() {

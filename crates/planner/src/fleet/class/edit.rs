@@ -5,24 +5,27 @@ use guestcluster_api::GuestCluster;
 use guestcluster_api::class::{AppliedClass, BeforeRestore};
 use guestcluster_api::restore::Edit;
 
-use crate::model::desired::was_in_force;
+use crate::model::desired::{reverted, was_in_force};
 
 /// Keeps the guest's current `status.class` in the next, for as long as an edit can be reverted.
-pub(super) fn remember(cluster: &GuestCluster, next: Option<AppliedClass>) -> Option<AppliedClass> {
+pub(super) fn remember(
+    cluster: &GuestCluster,
+    decide: impl Fn(&GuestCluster) -> Option<AppliedClass>,
+) -> Option<AppliedClass> {
     let next = AppliedClass {
         before_restore: None,
-        ..next?
+        ..decide(cluster)?
     };
     let request = cluster.spec.restore.as_ref();
     let request = request
         .filter(|request| request.revert_patch.is_some() && cluster.restore_edit() != Edit::None);
     let before_restore = request.and_then(|request| {
-        let mut class = cluster
-            .class()
-            .into_iter()
-            .chain([&next])
-            .find(|class| class.effective_spec.is_some())?
-            .clone();
+        let has_spec = |class: &AppliedClass| class.effective_spec.is_some();
+        let mut class = cluster.class().cloned().filter(has_spec).or_else(|| {
+            let first = Some(next.clone()).filter(has_spec)?;
+            let earlier = unedited(cluster).and_then(|earlier| decide(&earlier));
+            Some(earlier.filter(has_spec).unwrap_or(first))
+        })?;
         let saved = class
             .before_restore
             .take()
@@ -33,6 +36,20 @@ pub(super) fn remember(cluster: &GuestCluster, next: Option<AppliedClass>) -> Op
         before_restore,
         ..next
     })
+}
+
+/// Returns a guest that gets its first class during a restore, with the spec that it last ran.
+fn unedited(cluster: &GuestCluster) -> Option<GuestCluster> {
+    let (mut earlier, requested) = (cluster.clone(), cluster.requested_spec());
+    earlier.spec = reverted(cluster)?.with_operations_of(requested);
+    earlier.spec.credentials.kubeconfig_generation = requested.credentials.kubeconfig_generation;
+    earlier.spec.class_ref = None;
+    if !was_in_force(cluster, &earlier.spec) {
+        return None;
+    }
+    earlier.spec.class_ref.clone_from(&requested.class_ref);
+    earlier.status.as_mut()?.edited_spec = None;
+    Some(earlier)
 }
 
 /// After a take-back, even the saved spec has the edit. It stays held while the revert is rejected.

@@ -31,10 +31,7 @@ pub fn put_in_force(cluster: &mut GuestCluster) {
 
 /// No admission sees inside `revertPatch`, so it counts only if it yields a spec that was in force.
 fn before_edit(cluster: &GuestCluster) -> Option<GuestClusterSpec> {
-    let (spec, mut object) = (&cluster.spec, json!({ "spec": cluster.requested_spec() }));
-    let patch = spec.restore.as_ref()?.revert_patch.as_ref()?;
-    json_patch::merge(&mut object, &serde_json::from_str(patch).ok()?);
-    let reverted: GuestClusterSpec = serde_json::from_value(object.get_mut("spec")?.take()).ok()?;
+    let (spec, reverted) = (&cluster.spec, reverted(cluster)?);
     let rollout_after = reverted.rollout_after.clone();
     let mut before = if let Some(class) = cluster.class() {
         class.before_restore.as_ref()?.class()?.spec_with(spec)?
@@ -47,6 +44,14 @@ fn before_edit(cluster: &GuestCluster) -> Option<GuestClusterSpec> {
     };
     before.credentials.kubeconfig_generation = spec.credentials.kubeconfig_generation;
     was_in_force(cluster, &before).then_some(before)
+}
+
+/// Applies `revertPatch`. Trust the result only if it [`was_in_force`].
+pub(crate) fn reverted(cluster: &GuestCluster) -> Option<GuestClusterSpec> {
+    let patch = cluster.spec.restore.as_ref()?.revert_patch.as_ref()?;
+    let mut object = json!({ "spec": cluster.requested_spec() });
+    json_patch::merge(&mut object, &serde_json::from_str(patch).ok()?);
+    serde_json::from_value(object.get_mut("spec")?.take()).ok()
 }
 
 /// Returns whether this is the last spec that the guest ran without the edit of a restore.
