@@ -289,7 +289,7 @@ async fn report_failures(env: &TestEnv) -> Result<()> {
     kubectl(env, "-n failing delete quota builders").await?;
     wait_for_bake(cluster, &[&Mirror::url(), "port 5002", "is reachable"]).await?;
     install(env, &mirror, &json!({})).await?;
-    wait_for_bake(cluster, &["amd64/kubelet: its SHA-256", "Repair the file"]).await?;
+    wait_for_bake(cluster, &["amd64/kubelet: «its SHA-256", "Repair the file"]).await?;
     ensure!(cluster.vms().await?.is_empty(), "a machine was created");
     delete(cluster).await
 }
