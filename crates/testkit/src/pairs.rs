@@ -330,20 +330,21 @@ fn check_data(world: &World, operations: &[Operation]) -> Result<(), String> {
             Operation::RestorePatch | Operation::RefusedRestore
         )
     });
+    let is_patched = is_restored && has_patch;
     let is_limited = spec.workers[1]
         .autoscaling
         .is_none_or(|range| range.max_replicas == 1);
-    let patched = match (is_restored && has_patch, is_limited) {
+    let is_lost = |name: &str| {
+        world.was_removed(&format!("{name}-root")) || !world.running().contains(&name.to_owned())
+    };
+    // The patch empties the fixed pool, even if a later edit raises the other's limit again.
+    let patched = match (is_patched, is_limited) {
         (false, _) => 0,
         (true, true) => 2,
-        // A later edit of the autoscaled pool leaves the other one empty.
-        (true, false) => usize::from(spec.workers[0].replicas == 0),
+        (true, false) => usize::from(spec.workers[0].replicas == 0 && is_lost(WORKERS[2])),
     };
     let asked: usize = operations.iter().map(|operation| operation.deletes()).sum();
-    let lost = WORKERS.iter().filter(|name| {
-        world.was_removed(&format!("{name}-root"))
-            || !world.running().contains(&(**name).to_owned())
-    });
+    let lost = WORKERS.iter().filter(|name| is_lost(name));
     ensure(lost.count() <= asked + patched, "a worker was deleted")?;
     if let Some(error) = world.needless_removal() {
         return Err(error.to_owned());

@@ -67,6 +67,10 @@ impl World {
         self.class = from_value(spec)
             .ok()
             .map(|spec| Arc::new(GuestClusterClass::new(CLASS, spec)));
+        // The CRD refuses `classRef` until the operator has recorded the current spec.
+        if self.cluster.iter().any(|cluster| cluster.status.is_some()) {
+            self.admit();
+        }
         self.edit(|cluster| cluster.spec.class_ref = from_value(json!({ "name": CLASS })).ok());
     }
 

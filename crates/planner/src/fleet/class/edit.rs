@@ -20,12 +20,16 @@ pub(super) fn remember(
     let request = request
         .filter(|request| request.revert_patch.is_some() && cluster.restore_edit() != Edit::None);
     let before_restore = request.and_then(|request| {
-        let has_spec = |class: &AppliedClass| class.effective_spec.is_some();
-        let mut class = cluster.class().cloned().filter(has_spec).or_else(|| {
-            let first = Some(next.clone()).filter(has_spec)?;
-            let earlier = unedited(cluster).and_then(|earlier| decide(&earlier));
-            Some(earlier.filter(has_spec).unwrap_or(first))
-        })?;
+        let has_spec = |class: &&AppliedClass| class.effective_spec.is_some();
+        let current = cluster.class().filter(has_spec);
+        let mut class = current.or_else(|| Some(&next).filter(has_spec))?.clone();
+        // A guest is first tied to classes, and then names one.
+        if current.is_none_or(|current| current.name.is_none() && next.name.is_some())
+            && let Some(earlier) = unedited(cluster).and_then(|earlier| decide(&earlier))
+            && earlier.rejection.is_none()
+        {
+            return Some(BeforeRestore::new(request.id, &earlier));
+        }
         let saved = class
             .before_restore
             .take()
@@ -48,7 +52,11 @@ fn unedited(cluster: &GuestCluster) -> Option<GuestCluster> {
         return None;
     }
     earlier.spec.class_ref.clone_from(&requested.class_ref);
-    earlier.status.as_mut()?.edited_spec = None;
+    let status = earlier.status.as_mut()?;
+    status.edited_spec = None;
+    if let Some(class) = &mut status.class {
+        (class.requested, class.before_restore) = (None, None);
+    }
     Some(earlier)
 }
 
