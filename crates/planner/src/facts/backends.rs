@@ -188,9 +188,24 @@ fn tier(
         || context.is_migrating(machine);
     Some(if is_stopping && is_backend {
         Tier::Withdrawing
-    } else if is_stopping || (!is_backend && context.observed.warming_up.contains(&machine.name)) {
+    } else if is_stopping
+        || (!is_backend && is_warming_up(context.observed, &machine.name, service))
+    {
         Tier::Unverified
     } else {
         Tier::Ready
     })
+}
+
+/// One port shows that the service proxy runs. It learns of each `Local` endpoint separately.
+fn is_warming_up(observed: &Observed, machine: &str, service: Option<&GuestService>) -> bool {
+    let forwards = |open: &Vec<u16>| {
+        let local = service.filter(|service| service.local_nodes.is_some());
+        !open.is_empty()
+            && tcp_ports(local.as_slice())
+                .iter()
+                .all(|port| open.contains(port))
+    };
+    observed.warming_up.contains(machine)
+        && !observed.open_node_ports.get(machine).is_some_and(forwards)
 }

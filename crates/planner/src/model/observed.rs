@@ -135,6 +135,8 @@ pub struct Observed {
     pub guest_services: Probe<Vec<GuestService>>,
     /// Machines whose Node is ready, but whose node ports do not accept connections yet.
     pub warming_up: BTreeSet<String>,
+    /// The node ports on which those machines do accept connections.
+    pub open_node_ports: BTreeMap<String, Vec<u16>>,
     /// The guest's etcd.
     pub etcd: Probe<Etcd>,
     /// The Pod of a restore. Probed only while its snapshot is needed.

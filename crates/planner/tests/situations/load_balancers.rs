@@ -408,6 +408,11 @@ fn backend_is_probed_again_for_a_new_local_endpoint() {
     // Meanwhile it stays a backend of the other Service.
     observed.warming_up.insert(WORKERS[1].to_owned());
     assert_eq!(world.dry_run_with(&observed).0.actions, []);
+    // Only its own port counts, whichever others are closed.
+    for (open, changes) in [(30082, 0), (30081, 1)] {
+        observed.open_node_ports = [(WORKERS[1].to_owned(), vec![open])].into();
+        assert_eq!(world.dry_run_with(&observed).0.actions.len(), changes);
+    }
 }
 
 #[test]

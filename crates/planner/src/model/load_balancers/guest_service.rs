@@ -152,12 +152,6 @@ impl GuestService {
         format!("{}-{}", labels::BACKEND, self.id.digest())
     }
 
-    /// Returns whether it has this node port and the traffic policy `Local`.
-    pub fn has_local_port(&self, node_port: u16) -> bool {
-        let mut ports = self.ports.iter();
-        self.local_nodes.is_some() && ports.any(|port| port.node_port == Some(node_port.into()))
-    }
-
     /// Returns whether its node ports on this Node lead to endpoints.
     pub(crate) fn is_served_on(&self, node: &str) -> bool {
         self.local_nodes

@@ -65,9 +65,10 @@ pub(crate) async fn observe(
         list_and_watch(guests, limits, &target, observed, state).await;
     }
     observed.guest_services = state.services.answer.clone();
-    observed.warming_up = state
+    observed.open_node_ports = state
         .probe_backends(backends::candidates(scope.desired, observed), monotonic())
         .await;
+    observed.warming_up = observed.open_node_ports.keys().cloned().collect();
 }
 
 async fn list_and_watch(

@@ -5,8 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
 use guestcluster_planner::load_balancers::{GuestService, ServiceRef, ServiceStatus};
 use guestcluster_planner::observed::{Probe, Vmi};
 use guestcluster_shell::clock::Instant;
@@ -53,12 +51,12 @@ impl State {
         }
     }
 
-    /// Returns the candidates that are still warming up.
+    /// Returns the candidates that are still warming up, with the ports that already accept.
     pub(super) async fn probe_backends(
         &mut self,
         mut candidates: Vec<(&String, &Vmi, Vec<u16>)>,
         now: Instant,
-    ) -> BTreeSet<String> {
+    ) -> BTreeMap<String, Vec<u16>> {
         let previous = std::mem::take(&mut self.warm_up);
         self.accepted
             .retain(|uid, _| candidates.iter().any(|(_, vmi, _)| vmi.meta.uid == *uid));
@@ -70,48 +68,40 @@ impl State {
             self.warm_up.insert(vmi.meta.uid.clone(), deadline);
             now < deadline && self.accepted.get(&vmi.meta.uid) != Some(ports)
         });
-        let mut warming_up: BTreeSet<_> = candidates
+        let mut warming_up: BTreeMap<_, _> = candidates
             .iter()
-            .map(|(name, ..)| (*name).clone())
+            .map(|(name, ..)| ((*name).clone(), Vec::new()))
             .collect();
         let probes = candidates
             .iter()
             .take(MAX_PROBED_MACHINES)
-            .map(|(_, vmi, ports)| self.probe(vmi, ports));
+            .map(|(_, vmi, ports)| open_ports(vmi, ports));
         let results = futures::future::join_all(probes).await;
-        for ((name, vmi, ports), accepts) in candidates.iter().zip(results) {
-            if accepts {
+        for ((name, vmi, ports), open) in candidates.iter().zip(results) {
+            if open.is_empty() || open != *ports {
+                warming_up.insert((*name).clone(), open);
+            } else {
                 self.accepted.insert(vmi.meta.uid.clone(), ports.clone());
                 warming_up.remove(*name);
             }
         }
         warming_up
     }
+}
 
-    /// One port shows that the service proxy runs. It learns of each `Local` endpoint separately.
-    async fn probe(&self, vmi: &Vmi, ports: &[u16]) -> bool {
-        let Some(ip) = vmi.address.as_deref() else {
-            return false;
-        };
-        let mut services = self.services.answer.known().into_iter().flatten();
-        let is_local =
-            services.any(|service| ports.iter().any(|port| service.has_local_port(*port)));
-        let needed = if is_local { ports.len() } else { 1 };
-        let attempts: FuturesUnordered<_> = ports
-            .iter()
-            .map(|port| TcpStream::connect((ip, *port)))
-            .collect();
-        let accepted = attempts.filter(|result| std::future::ready(result.is_ok()));
-        timeout(CONNECT_TIMEOUT, accepted.take(needed).count()).await == Ok(needed)
-    }
+async fn open_ports(vmi: &Vmi, ports: &[u16]) -> Vec<u16> {
+    let attempts = ports.iter().copied().map(|port| async move {
+        let connection = TcpStream::connect((vmi.address.as_deref()?, port));
+        timeout(CONNECT_TIMEOUT, connection).await.ok()?.ok()?;
+        Some(port)
+    });
+    let results = futures::future::join_all(attempts).await;
+    results.into_iter().flatten().collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use guestcluster_planner::load_balancers::Limits;
     use guestcluster_shell::clock::monotonic;
-    use rstest::rstest;
-    use serde_json::json;
     use tokio::net::TcpSocket;
 
     use super::*;
@@ -134,44 +124,17 @@ mod tests {
         let (mut state, now) = (State::default(), monotonic());
         assert!(!is_warm(&mut state, now).await);
         assert!(is_warm(&mut state, now + WARM_UP_TIMEOUT).await);
-        let _listener = socket.listen(1).unwrap();
+        let _listener = socket.listen(2).unwrap();
         let mut state = State::default();
         assert!(is_warm(&mut state, now).await);
         // The next probe may be for another Service.
         let next = state.probe_backends(vec![(&name, &vmi, Vec::new())], now);
         assert_eq!(next.await.len(), 1);
-    }
 
-    #[rstest]
-    #[case("Cluster", true)]
-    #[case("Local", false)]
-    #[tokio::test]
-    async fn every_local_port_must_accept(#[case] policy: &str, #[case] one_suffices: bool) {
-        let [first, second] = [(); 2].map(|()| TcpSocket::new_v4().unwrap());
-        let ports = [&first, &second].map(|socket| {
-            socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-            socket.local_addr().unwrap().port()
-        });
-        let services = ports.map(|port| {
-            let service = json!({
-                "metadata": { "namespace": "n", "name": format!("s{port}") },
-                "spec": {
-                    "type": "LoadBalancer",
-                    "externalTrafficPolicy": policy,
-                    "ports": [{ "port": 80, "nodePort": port }],
-                },
-            });
-            GuestService::new(serde_json::from_value(service).unwrap(), &Limits::default()).unwrap()
-        });
-        let mut state = State::default();
-        state.services.answer = Probe::Known(services.into());
-        let vmi = Vmi {
-            address: Some("127.0.0.1".to_owned()),
-            ..Vmi::default()
-        };
-        let _first = first.listen(2).unwrap();
-        assert_eq!(state.probe(&vmi, &ports).await, one_suffices);
-        let _second = second.listen(2).unwrap();
-        assert!(state.probe(&vmi, &ports).await);
+        let closed = TcpSocket::new_v4().unwrap();
+        closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let both = vec![closed.local_addr().unwrap().port(), port];
+        let next = state.probe_backends(vec![(&name, &vmi, both)], now);
+        assert_eq!(next.await[&name], [port]);
     }
 }
