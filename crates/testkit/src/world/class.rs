@@ -67,8 +67,8 @@ impl World {
         self.class = from_value(spec)
             .ok()
             .map(|spec| Arc::new(GuestClusterClass::new(CLASS, spec)));
-        // The CRD refuses `classRef` until the operator has recorded the current spec.
-        if self.cluster.iter().any(|cluster| cluster.status.is_some()) {
+        // The CRD refuses a new `classRef` until the operator has recorded the current spec.
+        if cluster.spec.class_ref.is_none() && self.status().initialised {
             self.admit();
         }
         self.edit(|cluster| cluster.spec.class_ref = from_value(json!({ "name": CLASS })).ok());
