@@ -11,7 +11,7 @@ use kube::Api;
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpStream, UdpSocket};
+use tokio::net::{TcpSocket, UdpSocket};
 use tokio::time::timeout;
 
 use crate::cluster::{Cluster, merge};
@@ -123,7 +123,11 @@ pub(crate) async fn publish(
         TIMEOUT,
         || async {
             let ip = address(&api, name).await?;
-            fetch((ip, 80).into()).await?;
+            // conntrack ties the port of a refused attempt to its backend for two minutes. Linux gives
+            // odd ports to `bind` and even ones to `connect`, so no later request inherits that.
+            let socket = TcpSocket::new_v4()?;
+            socket.bind((Ipv4Addr::UNSPECIFIED, 0).into())?;
+            fetch_from(socket, (ip, 80).into()).await?;
             Ok(Some(ip))
         },
     )
@@ -132,8 +136,12 @@ pub(crate) async fn publish(
 
 /// Fetches the page over a new connection, and returns the Node that served it.
 pub(crate) async fn fetch(address: SocketAddr) -> anyhow::Result<String> {
+    fetch_from(TcpSocket::new_v4()?, address).await
+}
+
+async fn fetch_from(socket: TcpSocket, address: SocketAddr) -> anyhow::Result<String> {
     let request = async {
-        let mut stream = TcpStream::connect(address).await?;
+        let mut stream = socket.connect(address).await?;
         stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await?;
         let mut response = String::new();
         stream.read_to_string(&mut response).await?;
