@@ -3,10 +3,10 @@
 //! Publishing never fails a reconcile or blocks it beyond [`TIMEOUT`]: failures are logged and
 //! dropped. Long messages lose their middle.
 //!
-//! kube's recorder merges events with the same type, action, reason, object and related object
-//! within six minutes, and keeps the first message. Set [`EventRecord::about`] to keep events about
-//! different machines separate.
+//! An event that repeats within six minutes is counted instead of published again.
 
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::ObjectReference;
@@ -14,12 +14,16 @@ use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 use kube::{Client, Resource};
 use tracing::warn;
 
+use crate::clock::{Instant, monotonic};
 #[doc(hidden)]
 #[deprecated]
 pub use crate::compat::events::*;
 
 /// Timeout for publishing one event.
 pub const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// How long kube's recorder remembers an event.
+const SERIES_TTL: Duration = Duration::from_secs(6 * 60);
 
 /// The API's limit for an Event's `note`.
 const MAX_NOTE_BYTES: usize = 1024;
@@ -51,7 +55,11 @@ pub struct EventRecord {
 /// Publishes a controller's events. Clones share the deduplication state.
 #[derive(Clone)]
 pub struct Events {
-    recorder: Recorder,
+    client: Client,
+    reporter: Reporter,
+    /// One for each message, with its last use. A recorder merges events that differ only in their
+    /// message, and would show the first one again.
+    recorders: Arc<Mutex<HashMap<String, (Recorder, Instant)>>>,
 }
 
 impl std::fmt::Debug for Events {
@@ -68,8 +76,27 @@ impl Events {
             instance: Some(instance.to_owned()),
         };
         Self {
-            recorder: Recorder::new(client, reporter),
+            client,
+            reporter,
+            recorders: Arc::default(),
         }
+    }
+
+    fn recorder(&self, note: &str) -> Recorder {
+        let mut recorders = self
+            .recorders
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let now = monotonic();
+        recorders.retain(|_, (_, used)| now < *used + SERIES_TTL);
+        let (recorder, used) = recorders.entry(note.to_owned()).or_insert_with(|| {
+            (
+                Recorder::new(self.client.clone(), self.reporter.clone()),
+                now,
+            )
+        });
+        *used = now;
+        recorder.clone()
     }
 
     /// Publishes an event about an object.
@@ -77,18 +104,20 @@ impl Events {
     where
         K: Resource<DynamicType = ()>,
     {
+        let note = truncate(record.text, MAX_NOTE_BYTES);
+        let recorder = self.recorder(&note);
         let event = Event {
             type_: match record.severity {
                 Severity::Normal => EventType::Normal,
                 Severity::Warning => EventType::Warning,
             },
             reason: record.reason.to_owned(),
-            note: Some(truncate(record.text, MAX_NOTE_BYTES)),
+            note: Some(note),
             action: record.action.to_owned(),
             secondary: record.about,
         };
         let reference = object.object_ref(&());
-        let publish = self.recorder.publish(&event, &reference);
+        let publish = recorder.publish(&event, &reference);
         match tokio::time::timeout(TIMEOUT, publish).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => warn!(reason = record.reason, %error, "failed to publish event"),

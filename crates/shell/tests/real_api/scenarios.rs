@@ -96,6 +96,6 @@ pub async fn run(server: &Server) {
         stores::caches_only_secret_metadata,
         stores::field_selector_tracks_scheduled_pods,
         stores::elects_one_leader,
-        stores::events_are_merged_per_related_object,
+        stores::only_equal_events_are_merged,
     );
 }

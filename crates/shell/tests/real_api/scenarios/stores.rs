@@ -224,7 +224,7 @@ pub async fn elects_one_leader(env: &Env) {
     second.abort();
 }
 
-pub async fn events_are_merged_per_related_object(env: &Env) {
+pub async fn only_equal_events_are_merged(env: &Env) {
     let map = env.create("guest").await;
     let events = Events::new(env.admin.clone(), "example.dev/operator", "pod-1");
     let record = |machine: &str| EventRecord {
@@ -242,6 +242,16 @@ pub async fn events_are_merged_per_related_object(env: &Env) {
     for machine in ["a", "b", "a"] {
         events.publish(&map, record(machine)).await;
     }
+    let text = "machine b was recreated".to_owned();
+    events
+        .publish(
+            &map,
+            EventRecord {
+                text,
+                ..record("b")
+            },
+        )
+        .await;
     let api: Api<Event> = Api::namespaced(env.admin.clone(), &env.namespace);
     let mut published: Vec<_> = api
         .list(&kube::api::ListParams::default())
@@ -258,6 +268,10 @@ pub async fn events_are_merged_per_related_object(env: &Env) {
         .collect();
     assert_eq!(
         counts,
-        [("machine a was created", 2), ("machine b was created", 1)]
+        [
+            ("machine a was created", 2),
+            ("machine b was created", 1),
+            ("machine b was recreated", 1)
+        ]
     );
 }
