@@ -7,6 +7,7 @@ use std::sync::Arc;
 use guestcluster_api::restore::{RestorePhase, RestoreStatus};
 use guestcluster_api::{GuestCluster, GuestClusterBackup, Reason};
 use guestcluster_planner::class::{guest_status, refuse_restore, reject};
+use guestcluster_planner::desired::put_in_force;
 use guestcluster_testkit::build::start;
 use rstest::rstest;
 use serde_json::{Value, from_value, json};
@@ -89,6 +90,46 @@ fn version_stays_until_a_restore_ends() {
     guest.status.as_mut().unwrap().restore = Some(restore(RestorePhase::Completed));
     assert_eq!(site.admit(&mut guest), "");
     assert_eq!(guest.spec.version, "v1.36.3");
+}
+
+/// Returns a guest whose namespace was just tied to a class that would add a setting.
+fn tied() -> (Site, GuestCluster) {
+    let site = Site::new(&json!({ "template": { "node": { "ntpServers": ["ntp.example"] } } }));
+    let mut guest = classless();
+    assert_eq!(site.admit(&mut guest), "");
+    (site, guest)
+}
+
+fn assert_runs_without_the_class(mut guest: GuestCluster) {
+    put_in_force(&mut guest);
+    assert_eq!(json!(guest.spec.node), json!(classless().spec.node));
+}
+
+#[test]
+fn patch_that_names_the_first_class_can_be_reverted() {
+    let (site, mut guest) = tied();
+    let revert = json!({ "spec": { "classRef": null } }).to_string();
+    let restore = json!({ "id": 1, "revertPatch": revert });
+    let edit = json!({ "classRef": { "name": "standard" }, "restore": restore });
+    patch(&mut guest, &edit);
+    assert_eq!(site.admit(&mut guest), "");
+    let revert = json!({ "classRef": null, "restore": { "revertPatch": null } });
+    patch(&mut guest, &revert);
+    assert_eq!(site.admit(&mut guest), "");
+    assert_runs_without_the_class(guest);
+}
+
+#[test]
+fn earlier_spec_stays_in_force_when_a_class_is_named_beside_a_held_patch() {
+    let (site, mut guest) = tied();
+    let revert = json!({ "spec": { "controlPlane": { "replicas": 1 } } }).to_string();
+    let restore = json!({ "id": 1, "revertPatch": revert });
+    let edit = json!({ "controlPlane": { "replicas": 3 }, "restore": restore });
+    patch(&mut guest, &edit);
+    site.admit(&mut guest);
+    patch(&mut guest, &json!({ "classRef": { "name": "standard" } }));
+    assert_eq!(site.admit(&mut guest), "");
+    assert_runs_without_the_class(guest);
 }
 
 /// The guest was created before its namespace got the tenant label `acme`.

@@ -27,6 +27,7 @@ pub(super) fn remember(
         if current.is_none_or(|current| current.name.is_none() && next.name.is_some())
             && let Some(earlier) = unedited(cluster).and_then(|earlier| decide(&earlier))
             && earlier.rejection.is_none()
+            && (current.is_none() || has_run(cluster, &earlier))
         {
             return Some(BeforeRestore::new(request.id, &earlier));
         }
@@ -43,15 +44,16 @@ pub(super) fn remember(
 }
 
 /// Returns a guest that gets its first class during a restore, with the spec that it last ran.
+/// A class that the edit itself names is reverted with it.
 fn unedited(cluster: &GuestCluster) -> Option<GuestCluster> {
     let (mut earlier, requested) = (cluster.clone(), cluster.requested_spec());
     earlier.spec = reverted(cluster)?.with_operations_of(requested);
     earlier.spec.credentials.kubeconfig_generation = requested.credentials.kubeconfig_generation;
-    earlier.spec.class_ref = None;
-    if !was_in_force(cluster, &earlier.spec) {
+    let class = earlier.spec.class_ref.take();
+    if class != requested.class_ref || !was_in_force(cluster, &earlier.spec) {
         return None;
     }
-    earlier.spec.class_ref.clone_from(&requested.class_ref);
+    earlier.spec.class_ref = class;
     let status = earlier.status.as_mut()?;
     status.edited_spec = None;
     if let Some(class) = &mut status.class {
@@ -60,13 +62,14 @@ fn unedited(cluster: &GuestCluster) -> Option<GuestCluster> {
     Some(earlier)
 }
 
+fn has_run(cluster: &GuestCluster, class: &AppliedClass) -> bool {
+    let spec = class.spec_with(&cluster.spec);
+    spec.is_some_and(|spec| was_in_force(cluster, &spec))
+}
+
 /// After a take-back, even the saved spec has the edit. It stays held while the revert is rejected.
 pub(super) fn keep_held(cluster: &GuestCluster, mut next: AppliedClass) -> AppliedClass {
-    let has_run = || {
-        next.spec_with(&cluster.spec)
-            .is_some_and(|spec| was_in_force(cluster, &spec))
-    };
-    if next.rejection.is_some() && next.before_restore.is_none() && !has_run() {
+    if next.rejection.is_some() && next.before_restore.is_none() && !has_run(cluster, &next) {
         next.before_restore = cluster
             .class()
             .and_then(|class| class.before_restore.clone());
