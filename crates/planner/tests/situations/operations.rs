@@ -108,6 +108,30 @@ fn guest_that_got_a_class_meanwhile_returns_from_a_refused_patch() {
     assert!(world.is_ready() && world.is_true(ConditionType::Accepted));
 }
 
+#[rstest]
+#[case::own_edit(true, RestorePhase::Failed)]
+#[case::unrelated_edit(false, RestorePhase::Completed)]
+fn restore_does_not_run_without_its_rejected_patch(
+    #[case] is_patch: bool,
+    #[case] expected: RestorePhase,
+) {
+    let mut world = after(&[Step::AddClass, Step::LimitQuota(true)]);
+    world.request_restore(None);
+    world.edit(|cluster| {
+        let revert = serde_json::json!({ "spec": { "workers": cluster.spec.workers } });
+        cluster.spec.restore.as_mut().unwrap().revert_patch = is_patch.then(|| revert.to_string());
+    });
+    play(&mut world, &[Step::AddWorker]);
+    assert_eq!(world.restore_phase(), Some(expected));
+    if is_patch {
+        let restore = world.status().restore.unwrap();
+        assert_has(&restore.message.unwrap(), "quota.cpu");
+        play(&mut world, &[Step::CancelRestore]);
+        assert_eq!(world.running(), MACHINES);
+        assert!(world.is_ready() && world.is_true(ConditionType::Accepted));
+    }
+}
+
 /// No admission policy sees the content of `revertPatch`.
 #[test]
 fn revert_patch_cannot_put_another_spec_in_force() {

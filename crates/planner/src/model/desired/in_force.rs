@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use guestcluster_api::class::Rejection;
 use guestcluster_api::restore::{Edit, RestorePhase};
 use guestcluster_api::status::NodeImageStatus;
 use guestcluster_api::{GuestCluster, GuestClusterSpec};
@@ -97,6 +98,8 @@ pub struct Source {
     pub(crate) has_held_provider_removal: bool,
     /// The edited spec, while its restore is verified.
     pub(crate) edited: Option<Box<Result<Desired, SpecErrors>>>,
+    /// Why class admission has left the edit out of `edited`.
+    pub(crate) rejected_edit: Option<Box<Rejection>>,
 }
 
 impl Source {
@@ -141,6 +144,11 @@ impl Source {
             has_held_rotation: rotation.is_some() && rotation != cluster.spec.credentials.rotation,
             has_held_provider_removal: access::has_held_provider_removal(cluster),
             edited: edited.filter(|_| is_verified).map(parse),
+            // A class may also reject something else, such as its own next revision.
+            rejected_edit: edited
+                .filter(|spec| was_in_force(cluster, spec))
+                .and_then(|_| cluster.class()?.rejection.clone())
+                .map(Box::new),
         }
     }
 

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::labels::Role;
-use guestcluster_api::names;
 use guestcluster_api::operations::Activity;
 use guestcluster_api::restore::{RestorePhase, RestoreStatus, SavedSnapshot};
+use guestcluster_api::{Reason, names};
 use guestcluster_capacity::Requests;
 use guestcluster_placement::Rollout;
 
@@ -26,6 +26,16 @@ impl Restore<'_> {
         let current = self.context;
         if let Some(cause) = current.signals.hold(Activity::Restore) {
             return self.fail(&format!("{cause}, and raise spec.restore.id"));
+        }
+        if let Some(rejection) = &current.desired.source.rejected_edit {
+            if rejection.reason != Reason::Pending.as_str() {
+                return self.fail(&format!(
+                    "the edited spec was rejected: {}",
+                    rejection.message
+                ));
+            }
+            self.report(&rejection.message);
+            return Flow::Next;
         }
         let edited = match current.desired.source.edited.as_deref() {
             None => return self.check(),
