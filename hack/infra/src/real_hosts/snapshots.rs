@@ -55,6 +55,15 @@ impl Installer<'_> {
         ];
         self.kubectl.apply(objects).await
     }
+
+    /// Fails if the driver does not run, which a guest would show only as a Pending Pod.
+    pub(crate) async fn wait_for_snapshots(&self) -> Result<()> {
+        if self.real.snapshot_crds.is_none() {
+            return Ok(());
+        }
+        self.wait_for("Ready", &format!("-n kube-system pod -l app={CLASS}"))
+            .await
+    }
 }
 
 fn pod() -> Value {

@@ -161,6 +161,7 @@ impl SetUp {
         installer.kubevirt().await?;
         self.step("MetalLB");
         installer.metallb().await?;
+        installer.wait_for_snapshots().await?;
         network.resolve_load_balancers_by_arp().await?;
         let ctx = self.context(network, clients)?;
         storage::start(ctx.clone(), control_plane.ca, &kubectl).await?;
