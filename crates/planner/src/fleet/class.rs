@@ -102,7 +102,7 @@ fn decide(input: &Admission<'_>, tenant: Option<&str>) -> Option<AppliedClass> {
     };
     let mut next = match outcome {
         Ok(next) => next?,
-        Err((reason, message)) => reject(cluster, reason, &message),
+        Err((reason, message)) => with_rejection(cluster, reason, &message),
     };
     next.observed_generation = cluster.metadata.generation;
     if let Some(class) = input.class.filter(|class| class.metadata.name == next.name) {
@@ -127,6 +127,16 @@ pub fn frozen(cluster: &GuestCluster) -> Option<AppliedClass> {
 
 /// Returns the guest's `status.class` with a rejection.
 pub fn reject(cluster: &GuestCluster, reason: Reason, message: &str) -> AppliedClass {
+    let decide = |cluster: &GuestCluster| Some(with_rejection(cluster, reason, message));
+    let mut next = with_rejection(cluster, reason, message);
+    if next.before_restore.is_none() {
+        next.before_restore =
+            edit::remember(cluster, decide).and_then(|class| class.before_restore);
+    }
+    next
+}
+
+fn with_rejection(cluster: &GuestCluster, reason: Reason, message: &str) -> AppliedClass {
     AppliedClass {
         observed_generation: cluster.metadata.generation,
         rejection: Some(Rejection {

@@ -2,9 +2,11 @@
 
 #![cfg(test)]
 
-use guestcluster_api::ConditionType;
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::spec::DiskPolicy;
+use guestcluster_api::{ConditionType, Reason};
+use guestcluster_planner::action::{Action, RestoreAction};
+use guestcluster_planner::class::reject;
 use guestcluster_testkit::pairs::{guest, settle};
 use guestcluster_testkit::{Fault, RestoreKind, Step, World};
 use rstest::rstest;
@@ -130,6 +132,41 @@ fn restore_does_not_run_without_its_rejected_patch(
         assert_eq!(world.running(), MACHINES);
         assert!(world.is_ready() && world.is_true(ConditionType::Accepted));
     }
+}
+
+/// The operator rejects a merged spec itself if the API server cannot or does not accept it.
+#[rstest]
+#[case(Reason::Pending, None)]
+#[case(Reason::ClassViolation, Some(RestorePhase::Failed))]
+fn patch_that_is_not_validated_starts_no_restore(
+    #[case] reason: Reason,
+    #[case] expected: Option<RestorePhase>,
+) {
+    let mut world = after(&[Step::AddClass]);
+    world.step(Step::Restore(RestoreKind::Shrinking));
+    let class = reject(&world.in_force().unwrap(), reason, "the cause");
+    world.edit(|cluster| cluster.status.as_mut().unwrap().class = Some(Box::new(class)));
+    for _ in 0..2 {
+        for action in world.dry_run().0.actions {
+            if let Action::Restore(RestoreAction::Record(restore)) = action {
+                world.edit(|cluster| cluster.status.as_mut().unwrap().restore = Some(*restore));
+            }
+        }
+    }
+    assert_eq!(world.restore_phase(), expected);
+}
+
+#[test]
+fn patch_that_needs_no_admission_runs_beside_a_rejected_edit() {
+    let mut world = after(&[Step::AddClass, Step::LimitQuota(true), Step::AddWorker]);
+    world.request_restore(None);
+    world.edit(|cluster| {
+        let revert = r#"{"spec": {"deletion": {"protected": false}}}"#;
+        cluster.spec.restore.as_mut().unwrap().revert_patch = Some(revert.to_owned());
+        cluster.spec.deletion.protected = true;
+    });
+    settle(&mut world);
+    assert_eq!(world.restore_phase(), Some(RestorePhase::Completed));
 }
 
 /// No admission policy sees the content of `revertPatch`.

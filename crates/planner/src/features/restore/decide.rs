@@ -48,7 +48,7 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
             plan,
             status,
         }
-        .enter(RestorePhase::Verifying);
+        .accept();
     }
     let Some(status) = &context.previous.restore else {
         return Flow::Next;

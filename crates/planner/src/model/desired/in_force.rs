@@ -64,6 +64,14 @@ pub(crate) fn was_in_force(cluster: &GuestCluster, spec: &GuestClusterSpec) -> b
     known.is_some_and(|known| *known == digest(spec))
 }
 
+/// A class may also reject something else, such as its own next revision or an earlier edit.
+fn rejected_edit(cluster: &GuestCluster) -> Option<Box<Rejection>> {
+    let rejection = cluster.class()?.rejection.as_ref()?;
+    let edited = cluster.status.as_ref()?.edited_spec.as_ref()?;
+    let needs_admission = digest(&reverted(cluster)?) != digest(cluster.requested_spec());
+    (needs_admission && was_in_force(cluster, edited)).then(|| Box::new(rejection.clone()))
+}
+
 /// Omits what takes effect whichever spec is in force.
 fn digest(spec: &GuestClusterSpec) -> String {
     let mut spec = spec
@@ -144,11 +152,7 @@ impl Source {
             has_held_rotation: rotation.is_some() && rotation != cluster.spec.credentials.rotation,
             has_held_provider_removal: access::has_held_provider_removal(cluster),
             edited: edited.filter(|_| is_verified).map(parse),
-            // A class may also reject something else, such as its own next revision.
-            rejected_edit: edited
-                .filter(|spec| was_in_force(cluster, spec))
-                .and_then(|_| cluster.class()?.rejection.clone())
-                .map(Box::new),
+            rejected_edit: rejected_edit(cluster),
         }
     }
 

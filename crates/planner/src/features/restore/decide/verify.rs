@@ -21,21 +21,36 @@ use crate::model::address;
 use crate::model::version::minor_release;
 
 impl Restore<'_> {
+    /// Records a new request, once the version that it restores is known.
+    pub(super) fn accept(&mut self) -> Flow {
+        if !self.status.request.cancel && self.waits_for_admission() {
+            return Flow::Next;
+        }
+        self.enter(RestorePhase::Verifying)
+    }
+
+    fn waits_for_admission(&mut self) -> bool {
+        let rejection = self.context.desired.source.rejected_edit.as_ref();
+        let pending = rejection.filter(|rejection| rejection.reason == Reason::Pending.as_str());
+        pending
+            .inspect(|pending| self.report(&pending.message))
+            .is_some()
+    }
+
     /// Only the checks see the edit that came with the request.
     pub(super) fn verify(&mut self) -> Flow {
         let current = self.context;
         if let Some(cause) = current.signals.hold(Activity::Restore) {
             return self.fail(&format!("{cause}, and raise spec.restore.id"));
         }
-        if let Some(rejection) = &current.desired.source.rejected_edit {
-            if rejection.reason != Reason::Pending.as_str() {
-                return self.fail(&format!(
-                    "the edited spec was rejected: {}",
-                    rejection.message
-                ));
-            }
-            self.report(&rejection.message);
+        if self.waits_for_admission() {
             return Flow::Next;
+        }
+        if let Some(rejection) = &current.desired.source.rejected_edit {
+            return self.fail(&format!(
+                "the edited spec was rejected: {}",
+                rejection.message
+            ));
         }
         let edited = match current.desired.source.edited.as_deref() {
             None => return self.check(),
