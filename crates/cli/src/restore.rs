@@ -144,10 +144,13 @@ impl Command<'_> {
     async fn request(&self, cluster: &InForce) -> anyhow::Result<u32> {
         crate::guests::ensure_runs(cluster, Activity::Restore)?;
         let last = status(cluster);
-        if let Some(last) = last.filter(|last| !last.phase.is_finished()) {
+        let running = last.filter(|last| !last.phase.is_finished());
+        // Replacing this request would turn its edit into an ordinary one.
+        let with_edit = waiting(cluster).filter(|request| request.revert_patch.is_some());
+        if let Some(request) = running.map(|last| &last.request).or(with_edit) {
             bail!(
                 "restore {} is in progress: use --follow or --cancel",
-                last.request.id
+                request.id
             );
         }
         ensure!(
@@ -179,8 +182,11 @@ impl Command<'_> {
             return Ok(id);
         }
         let restore = status(cluster).filter(|restore| restore.phase.is_cancellable());
-        let restore = restore.context("there is no restore that can be cancelled")?;
-        let warning = match (restore.phase, &restore.request.machine) {
+        let (phase, request) = restore
+            .map(|restore| (restore.phase, &restore.request))
+            .or_else(|| Some((RestorePhase::Verifying, waiting(cluster)?)))
+            .context("there is no restore that can be cancelled")?;
+        let warning = match (phase, &request.machine) {
             (RestorePhase::Verifying, _) => "The guest has not been changed yet.",
             (_, None) => "Everything written to the restored guest will be lost.",
             (_, Some(_)) => {
@@ -192,7 +198,7 @@ impl Command<'_> {
             &RestoreRequest {
                 cancel: true,
                 revert_patch: revert.map(|patch| patch.to_string()),
-                ..restore.request.clone()
+                ..request.clone()
             },
             &format!("{warning}{notice}"),
         )
@@ -259,6 +265,12 @@ impl Command<'_> {
 
 fn status(cluster: &GuestCluster) -> Option<&RestoreStatus> {
     cluster.status.as_ref()?.restore.as_ref()
+}
+
+/// Returns the request that the operator has not accepted yet.
+fn waiting(cluster: &GuestCluster) -> Option<&RestoreRequest> {
+    let request = cluster.spec.restore.as_ref();
+    request.filter(|request| request.is_due(status(cluster)))
 }
 
 fn last_id(cluster: &GuestCluster) -> Option<u32> {

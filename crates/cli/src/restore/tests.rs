@@ -131,6 +131,27 @@ async fn dry_runs_and_refusals_write_nothing() {
     }
 }
 
+#[tokio::test]
+async fn waiting_request_with_an_edit_can_be_cancelled_but_not_replaced() {
+    let options = Line::parse_from(["restore", "prod", "--yes"]).options;
+    let (command, requests) = command(&options, "Failed");
+    let mut guest: GuestCluster = serde_json::from_value(cluster("Failed")).unwrap();
+    guest.spec.restore.as_mut().unwrap().id = 5;
+
+    let error = command.request(&InForce::new(guest.clone())).await;
+    assert_eq!(
+        error.unwrap_err().to_string(),
+        "restore 5 is in progress: use --follow or --cancel"
+    );
+    assert!(requests.lock().unwrap().is_empty());
+
+    assert_eq!(command.cancel(&guest).await.unwrap(), 5);
+    assert!(requests.lock().unwrap()[0].starts_with("PATCH"));
+
+    guest.spec.restore.as_mut().unwrap().revert_patch = None;
+    assert_eq!(command.request(&InForce::new(guest)).await.unwrap(), 6);
+}
+
 #[test]
 fn request_keeps_nothing_of_the_previous_one() {
     let mut stored = json!({ "sha256": "a", "location": { "destination": { "pvc": {} } } });
