@@ -63,6 +63,7 @@ mod removed_pools;
 mod replacement;
 mod requests;
 mod restore;
+mod restore_admission;
 mod rollback;
 mod root_disks;
 mod safeguards;

@@ -106,6 +106,10 @@ pub enum Fault {
     MirrorDown,
     /// A builder makes an image whose machines fail their bootstrap.
     BadPackage,
+    /// The dry run of a spec that was merged with its class gets no answer.
+    DryRunFails,
+    /// The API server rejects such a spec.
+    MergedSpecInvalid,
 }
 
 /// A simulated GuestCluster and its environment.

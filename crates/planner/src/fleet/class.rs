@@ -83,10 +83,7 @@ pub fn admit_existing(input: &Admission<'_>, tenant: Option<&str>) -> Option<App
         return Some(frozen);
     }
     let decide = |cluster: &GuestCluster| decide(&Admission { cluster, ..*input }, tenant);
-    let Some(before) = edit::withdrawn(cluster) else {
-        return edit::remember(cluster, decide);
-    };
-    edit::remember(&before, decide).map(|next| edit::keep_held(cluster, next))
+    edit::track(cluster, decide)
 }
 
 fn decide(input: &Admission<'_>, tenant: Option<&str>) -> Option<AppliedClass> {
@@ -128,12 +125,7 @@ pub fn frozen(cluster: &GuestCluster) -> Option<AppliedClass> {
 /// Returns the guest's `status.class` with a rejection.
 pub fn reject(cluster: &GuestCluster, reason: Reason, message: &str) -> AppliedClass {
     let decide = |cluster: &GuestCluster| Some(with_rejection(cluster, reason, message));
-    let mut next = with_rejection(cluster, reason, message);
-    if next.before_restore.is_none() {
-        next.before_restore =
-            edit::remember(cluster, decide).and_then(|class| class.before_restore);
-    }
-    next
+    edit::track(cluster, decide).unwrap_or_else(|| with_rejection(cluster, reason, message))
 }
 
 fn with_rejection(cluster: &GuestCluster, reason: Reason, message: &str) -> AppliedClass {

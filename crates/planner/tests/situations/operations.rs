@@ -2,11 +2,9 @@
 
 #![cfg(test)]
 
+use guestcluster_api::ConditionType;
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::spec::DiskPolicy;
-use guestcluster_api::{ConditionType, Reason};
-use guestcluster_planner::action::{Action, RestoreAction};
-use guestcluster_planner::class::reject;
 use guestcluster_testkit::pairs::{guest, settle};
 use guestcluster_testkit::{Fault, RestoreKind, Step, World};
 use rstest::rstest;
@@ -14,7 +12,7 @@ use rstest::rstest;
 use super::spec::{assert_has, condition};
 use super::{cluster, prod, settled, until, world};
 
-const MACHINES: [&str; 4] = [
+pub(super) const MACHINES: [&str; 4] = [
     "prod-cp-1",
     "prod-elastic-1",
     "prod-elastic-2",
@@ -30,7 +28,7 @@ pub(super) fn play(world: &mut World, steps: &[Step]) {
     assert_eq!(world.violations().first(), None, "{}", world.log());
 }
 
-fn after(steps: &[Step]) -> World {
+pub(super) fn after(steps: &[Step]) -> World {
     let mut world = guest(1, true);
     play(&mut world, steps);
     world
@@ -132,28 +130,6 @@ fn restore_does_not_run_without_its_rejected_patch(
         assert_eq!(world.running(), MACHINES);
         assert!(world.is_ready() && world.is_true(ConditionType::Accepted));
     }
-}
-
-/// The operator rejects a merged spec itself if the API server cannot or does not accept it.
-#[rstest]
-#[case(Reason::Pending, None)]
-#[case(Reason::ClassViolation, Some(RestorePhase::Failed))]
-fn patch_that_is_not_validated_starts_no_restore(
-    #[case] reason: Reason,
-    #[case] expected: Option<RestorePhase>,
-) {
-    let mut world = after(&[Step::AddClass]);
-    world.step(Step::Restore(RestoreKind::Shrinking));
-    let class = reject(&world.in_force().unwrap(), reason, "the cause");
-    world.edit(|cluster| cluster.status.as_mut().unwrap().class = Some(Box::new(class)));
-    for _ in 0..2 {
-        for action in world.dry_run().0.actions {
-            if let Action::Restore(RestoreAction::Record(restore)) = action {
-                world.edit(|cluster| cluster.status.as_mut().unwrap().restore = Some(*restore));
-            }
-        }
-    }
-    assert_eq!(world.restore_phase(), expected);
 }
 
 #[test]

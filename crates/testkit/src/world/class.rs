@@ -4,16 +4,16 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use guestcluster_api::class::AppliedClass;
-use guestcluster_api::{GuestCluster, GuestClusterClass, labels};
+use guestcluster_api::{GuestCluster, GuestClusterClass, Reason, labels};
 use guestcluster_planner::class::rollout::{releases, with_refresh};
-use guestcluster_planner::class::{Admission, admit, guest_status};
+use guestcluster_planner::class::{Admission, admit, guest_status, reject};
 use guestcluster_planner::credentials::only_revokes;
 use guestcluster_planner::desired::put_in_force;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{from_value, json};
 
-use super::World;
+use super::{Fault, World};
 
 pub(super) const CLASS: &str = "standard";
 /// Everything that steps edit.
@@ -56,12 +56,12 @@ impl World {
         let Some(cluster) = self.cluster.as_ref().filter(|_| self.class.is_none()) else {
             return;
         };
-        let version =
-            |patch| json!({ "version": format!("v1.36.{patch}"), "image": cluster.spec.image });
+        let version = |version| json!({ "version": version, "image": cluster.spec.image });
+        let versions = ["v1.36.3", "v1.36.4", "v1.36.5", "v1.35.0"].map(version);
         let spec = json!({
             "revision": "1",
             "defaultVersion": "v1.36.3",
-            "versions": (3..6).map(version).collect::<Vec<_>>(),
+            "versions": versions,
             "allowedOverrides": OVERRIDES.map(|path| json!({ "path": path })),
         });
         self.class = from_value(spec)
@@ -96,7 +96,8 @@ impl World {
         let rollout = self.fleet_rollout.as_deref();
         let update = rollout.is_some_and(|rollout| releases(rollout, class, &cluster));
         let next = next_class(&cluster, class, update, self.now)
-            .map(|next| with_refresh(next, &cluster, Some(class), rollout.into_iter(), self.now));
+            .map(|next| with_refresh(next, &cluster, Some(class), rollout.into_iter(), self.now))
+            .map(|next| self.validate_merged(&cluster, next));
         let has_spec = next
             .as_ref()
             .is_none_or(|next| next.effective_spec.is_some());
@@ -108,6 +109,23 @@ impl World {
             }
         }
         has_spec || self.cluster.as_ref().is_some_and(only_revokes)
+    }
+
+    /// The operator sends each new effective spec to the API server as a dry run.
+    fn validate_merged(&self, cluster: &GuestCluster, next: AppliedClass) -> AppliedClass {
+        let is_same = |class: &AppliedClass| class.effective_spec == next.effective_spec;
+        let is_new = next.name.is_some() && !cluster.class().is_some_and(is_same);
+        if is_new && self.has(Fault::DryRunFails) {
+            reject(cluster, Reason::Pending, "the dry run timed out")
+        } else if is_new && self.has(Fault::MergedSpecInvalid) {
+            reject(
+                cluster,
+                Reason::ClassViolation,
+                "the merged spec is invalid",
+            )
+        } else {
+            next
+        }
     }
 }
 

@@ -7,8 +7,19 @@ use guestcluster_api::restore::Edit;
 
 use crate::model::desired::{reverted, was_in_force};
 
+/// Returns the `status.class` that `decide` gives the guest, after undoing a withdrawn edit.
+pub(super) fn track(
+    cluster: &GuestCluster,
+    decide: impl Fn(&GuestCluster) -> Option<AppliedClass>,
+) -> Option<AppliedClass> {
+    let Some(before) = withdrawn(cluster) else {
+        return remember(cluster, decide);
+    };
+    remember(&before, decide).map(|next| keep_held(cluster, next))
+}
+
 /// Keeps the guest's current `status.class` in the next, for as long as an edit can be reverted.
-pub(super) fn remember(
+fn remember(
     cluster: &GuestCluster,
     decide: impl Fn(&GuestCluster) -> Option<AppliedClass>,
 ) -> Option<AppliedClass> {
@@ -68,7 +79,7 @@ fn has_run(cluster: &GuestCluster, class: &AppliedClass) -> bool {
 }
 
 /// After a take-back, even the saved spec has the edit. It stays held while the revert is rejected.
-pub(super) fn keep_held(cluster: &GuestCluster, mut next: AppliedClass) -> AppliedClass {
+fn keep_held(cluster: &GuestCluster, mut next: AppliedClass) -> AppliedClass {
     if next.rejection.is_some() && next.before_restore.is_none() && !has_run(cluster, &next) {
         next.before_restore = cluster
             .class()
@@ -79,7 +90,7 @@ pub(super) fn keep_held(cluster: &GuestCluster, mut next: AppliedClass) -> Appli
 
 /// Returns the guest with its earlier `status.class`, once an edit no longer waits for its restore.
 /// Whatever the spec says now is then admitted as a change of that.
-pub(super) fn withdrawn(cluster: &GuestCluster) -> Option<GuestCluster> {
+fn withdrawn(cluster: &GuestCluster) -> Option<GuestCluster> {
     let (status, class) = (cluster.status.as_ref()?, cluster.class()?);
     let saved = class.before_restore.as_ref()?;
     let mut requests = cluster.spec.restore.iter();

@@ -23,18 +23,23 @@ use crate::model::version::minor_release;
 impl Restore<'_> {
     /// Records a new request, once the version that it restores is known.
     pub(super) fn accept(&mut self) -> Flow {
-        if !self.status.request.cancel && self.waits_for_admission() {
-            return Flow::Next;
+        if !self.status.request.cancel
+            && let Some(flow) = self.check_admission()
+        {
+            return flow;
         }
         self.enter(RestorePhase::Verifying)
     }
 
-    fn waits_for_admission(&mut self) -> bool {
-        let rejection = self.context.desired.source.rejected_edit.as_ref();
-        let pending = rejection.filter(|rejection| rejection.reason == Reason::Pending.as_str());
-        pending
-            .inspect(|pending| self.report(&pending.message))
-            .is_some()
+    /// Waits or fails unless the guest's class has admitted the request's edit.
+    fn check_admission(&mut self) -> Option<Flow> {
+        let rejection = self.context.desired.source.rejected_edit.as_ref()?;
+        let cause = &rejection.message;
+        if rejection.reason == Reason::Pending.as_str() {
+            self.report(cause);
+            return Some(Flow::Next);
+        }
+        Some(self.fail(&format!("the edited spec was rejected: {cause}")))
     }
 
     /// Only the checks see the edit that came with the request.
@@ -43,14 +48,8 @@ impl Restore<'_> {
         if let Some(cause) = current.signals.hold(Activity::Restore) {
             return self.fail(&format!("{cause}, and raise spec.restore.id"));
         }
-        if self.waits_for_admission() {
-            return Flow::Next;
-        }
-        if let Some(rejection) = &current.desired.source.rejected_edit {
-            return self.fail(&format!(
-                "the edited spec was rejected: {}",
-                rejection.message
-            ));
+        if let Some(flow) = self.check_admission() {
+            return flow;
         }
         let edited = match current.desired.source.edited.as_deref() {
             None => return self.check(),
