@@ -181,18 +181,8 @@ impl Command<'_> {
             self.confirm(&format!("Restore {id} has ended.{notice}"), patch)?;
             return Ok(id);
         }
-        let restore = status(cluster).filter(|restore| restore.phase.is_cancellable());
-        let (phase, request) = restore
-            .map(|restore| (restore.phase, &restore.request))
-            .or_else(|| Some((RestorePhase::Verifying, waiting(cluster)?)))
-            .context("there is no restore that can be cancelled")?;
-        let warning = match (phase, &request.machine) {
-            (RestorePhase::Verifying, _) => "The guest has not been changed yet.",
-            (_, None) => "Everything written to the restored guest will be lost.",
-            (_, Some(_)) => {
-                "Everything written to the restored guest will be lost. The snapshot is kept."
-            }
-        };
+        let (request, warning) =
+            cancellable(cluster).context("there is no restore that can be cancelled")?;
         self.submit(
             cluster,
             &RestoreRequest {
@@ -271,6 +261,31 @@ fn status(cluster: &GuestCluster) -> Option<&RestoreStatus> {
 fn waiting(cluster: &GuestCluster) -> Option<&RestoreRequest> {
     let request = cluster.spec.restore.as_ref();
     request.filter(|request| request.is_due(status(cluster)))
+}
+
+/// Returns the request that `--cancel` ends, and says what that destroys.
+fn cancellable(cluster: &GuestCluster) -> Option<(&RestoreRequest, &'static str)> {
+    let (request, may_have_begun) = match status(cluster) {
+        Some(restore) if restore.phase.is_cancellable() => {
+            (&restore.request, restore.phase != RestorePhase::Verifying)
+        }
+        last => {
+            let request = waiting(cluster)?;
+            // Until a guest is taken back, its status lacks a restore in progress.
+            (
+                request,
+                last.is_none() && request.cluster_uid != cluster.uid(),
+            )
+        }
+    };
+    let warning = match (may_have_begun, &request.machine) {
+        (false, _) => "The guest has not been changed yet.",
+        (true, None) => "Everything written to the restored guest will be lost.",
+        (true, Some(_)) => {
+            "Everything written to the restored guest will be lost. The snapshot is kept."
+        }
+    };
+    Some((request, warning))
 }
 
 fn last_id(cluster: &GuestCluster) -> Option<u32> {

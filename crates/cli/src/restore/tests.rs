@@ -153,6 +153,17 @@ async fn waiting_request_with_an_edit_can_be_cancelled_but_not_replaced() {
 }
 
 #[test]
+fn cancelling_before_a_take_back_warns_of_data_loss() {
+    let mut guest: GuestCluster = serde_json::from_value(cluster("Joining")).unwrap();
+    guest.status = None;
+    for (uid, expected) in [("earlier", "will be lost"), ("own", "not been changed")] {
+        guest.spec.restore.as_mut().unwrap().cluster_uid = Some(uid.to_owned());
+        let (_, warning) = cancellable(&guest).unwrap();
+        assert!(warning.contains(expected), "{warning}");
+    }
+}
+
+#[test]
 fn request_keeps_nothing_of_the_previous_one() {
     let mut stored = json!({ "sha256": "a", "location": { "destination": { "pvc": {} } } });
     let new = json!({ "location": { "destination": { "s3": {} } } });
