@@ -65,8 +65,15 @@ async fn stored_objects_are_admitted_and_keep_their_hashes() {
     // kstatus must not count an object as ready before the operator has seen it.
     assert_eq!(maintenance["status"]["observedGeneration"], 0);
     let class = from_value(send(server, "create", &fixture("e36c536/class"))).unwrap();
-    for directory in [".", "e36c536", "8f77208"] {
+    for directory in [".", "e36c536", "8f77208", "8df3e22"] {
         admit_specs(server, directory, &class);
+    }
+    send(server, "create", &fixture("8df3e22/class"));
+    for entry in std::fs::read_dir(format!("{FIXTURES}/8df3e22/guests")).unwrap() {
+        let path = entry.unwrap().path();
+        let name = path.file_stem().unwrap().to_str().unwrap();
+        let mut guest = fixture(&format!("8df3e22/guests/{name}"));
+        admit_with_status(server, name, guest["cluster"].take());
     }
     for name in ["upgraded", "shared-image"] {
         let mut guest = fixture(&format!("8f77208/guests/{name}"));

@@ -1,4 +1,4 @@
-//! Observes a stored guest as the operator would. Each VM that is not halted runs and is healthy.
+//! Observes a stored guest as the operator would. Each VM with a stored Node runs and is healthy.
 
 use guestcluster_api::{GuestCluster, GuestClusterStatus, labels, names};
 use guestcluster_planner::action::Kind;
@@ -111,6 +111,7 @@ pub fn add(observed: &mut Observed, object: &Value) {
             let vm = observed.vms.entry(name).or_default();
             (vm.meta, vm.template_hash) = (meta, hash);
             vm.run_strategy = text(&spec["runStrategy"]);
+            vm.halted_by_restore = label(object, labels::HALTED_BY_RESTORE).is_some();
             vm.hibernated_at =
                 annotation(object, labels::HIBERNATED_AT).map(|at| at.parse().unwrap());
         }
@@ -182,7 +183,8 @@ fn secret(object: &Value) -> Secret {
     Secret {
         meta: meta(object),
         turn: annotation(labels::JOIN_TURN).and_then(|text| Turn::parse(&text)),
-        scrubbed: annotation(labels::SCRUBBED).is_some(),
+        scrubbed: annotation(labels::SCRUBBED).is_some_and(|value| value == "true"),
+        created_at: annotation(labels::CREATED_AT).map(|at| at.parse().unwrap()),
         address: annotation(labels::SERVICE_IP),
         version: annotation(labels::API_SERVER_VERSION),
         server: annotation(labels::SERVER),
@@ -212,10 +214,10 @@ fn run(observed: &mut Observed, stored: &Value) {
     };
     let mut etcd = Etcd::default();
     for (name, vm) in &mut observed.vms {
-        let (stored, node) = (
-            &stored["nodes"][name],
-            guest.nodes.entry(name.clone()).or_default(),
-        );
+        let Some(stored) = stored["nodes"].get(name) else {
+            continue;
+        };
+        let node = guest.nodes.entry(name.clone()).or_default();
         (vm.ready, node.ready) = (true, true);
         node.labels = from_value(stored["labels"].clone()).unwrap();
         node.taints = from_value(stored["taints"].clone()).unwrap();
@@ -224,7 +226,10 @@ fn run(observed: &mut Observed, stored: &Value) {
         node.from_pool = text(&stored["fromPool"]);
         node.vm_namespace = text(&stored["vmNamespace"]);
         let vmi = Vmi {
-            meta: vm.meta.clone(),
+            meta: Meta {
+                uid: text(&stored["instance"]).unwrap_or_else(|| vm.meta.uid.clone()),
+                ..vm.meta.clone()
+            },
             phase: "Running".to_owned(),
             host: node.labels.get(labels::NODE_HOST).cloned(),
             address: text(&stored["address"]),
