@@ -4,5 +4,5 @@ description: Runs Kubernetes clusters on KubeVirt VMs, with host-aware placement
 type: application
 version: 0.2.0
 appVersion: 0.2.0
-kubeVersion: ">=1.34.0-0"
+kubeVersion: ">=1.33.0-0"
 keywords: [kubevirt, cluster, kubeadm]

@@ -71,6 +71,13 @@ nodeImages:
   nodeSelector: {}
   tolerations: []
 
+# Added to the Pods that run beside the VMs: those of backups, restores and downloads, CSI controllers
+# and autoscalers. The VMs that bake images get the tolerations and labels.
+helperPods:
+  tolerations: []
+  nodeSelector: {}
+  labels: {}
+
 backup:
   # Repository of the etcd images that rehearse backups, if not registry.k8s.io/etcd.
   etcdRepository: ""
@@ -91,6 +98,11 @@ loadBalancers:
   forceClusterTrafficPolicy: false
   # Annotation keys that are copied from a guest's Service to its mirror. A trailing * matches any suffix.
   allowedAnnotations: []
+  # Whether LoadBalancer Services get the hosts' own addresses: Detect, Always or Never. A guest may then
+  # take no port that the hosts use.
+  hostAddresses: Detect
+  # Further ports that the hosts use. Common ones, and those of Pods and other load balancers, are known.
+  reservedHostPorts: []
 
 volumes:
   # Infrastructure StorageClasses that guests may name in spec.volumes.

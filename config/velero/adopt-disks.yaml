@@ -11,3 +11,12 @@ data:
           groupResource: datavolumes.cdi.kubevirt.io
         mergePatches:
           - patchData: '{"metadata": {"annotations": {"cdi.kubevirt.io/allowClaimAdoption": "true"}}}'
+      # Harvester adds a node affinity to pinned VMs, and refuses a new VM that has it. Ours have none.
+      - conditions:
+          groupResource: virtualmachines.kubevirt.io
+          labelSelector:
+            matchExpressions:
+              - {key: guestcluster.dev/template-hash, operator: Exists}
+              - {key: guestcluster.dev/adopted, operator: DoesNotExist}
+        mergePatches:
+          - patchData: '{"spec": {"template": {"spec": {"affinity": {"nodeAffinity": null}}}}}'

@@ -36,3 +36,21 @@ tests:
             exp_annotations:
               summary: 'A user paused machine a/prod-cp-1.'
               description: 'To resume it, run virtctl unpause vm prod-cp-1 -n a.'
+  - name: fires at once for a halted etcd member, and not for a worker
+    interval: 1m
+    input_series:
+      - series: 'guestcluster_operator_machine_stopped{namespace="a", cluster="prod", machine="prod-cp-1", role="control-plane"}'
+        values: '_x2 1x5'
+      - series: 'guestcluster_operator_machine_stopped{namespace="a", cluster="prod", machine="prod-w-1", role="worker"}'
+        values: '1x7'
+    alert_rule_test:
+      - { eval_time: 1m, alertname: GuestControlPlaneMachineStopped, exp_alerts: [] }
+      - eval_time: 2m
+        alertname: GuestControlPlaneMachineStopped
+        exp_alerts:
+          - exp_labels: { severity: critical, namespace: a, cluster: prod, machine: prod-cp-1 }
+            exp_annotations:
+              summary: 'Control-plane machine a/prod-cp-1 was stopped.'
+              description: >-
+                A user or the platform halted its VM, and the operator does not start it. Stopping another member can
+                cost etcd its quorum. Before you empty another host, run virtctl start prod-cp-1 -n a.

@@ -302,6 +302,17 @@ groups:
         annotations:
           summary: 'A user paused machine {{ $labels.namespace }}/{{ $labels.machine }}.'
           description: 'To resume it, run virtctl unpause vm {{ $labels.machine }} -n {{ $labels.namespace }}.'
+      # No delay: a platform that halts VMs to empty a host goes on to the next host within minutes.
+      - alert: GuestControlPlaneMachineStopped
+        expr: max by (namespace, cluster, machine) (guestcluster_operator_machine_stopped{role="control-plane"})
+        labels:
+          severity: critical
+        annotations:
+          summary: 'Control-plane machine {{ $labels.namespace }}/{{ $labels.machine }} was stopped.'
+          description: >-
+            A user or the platform halted its VM, and the operator does not start it. Stopping another member can
+            cost etcd its quorum. Before you empty another host, run virtctl start {{ $labels.machine }} -n
+            {{ $labels.namespace }}.
       - alert: GuestControlPlanesShareHost
         expr: |
           max by (namespace, name) (guestcluster_operator_colocated_control_planes) > 0

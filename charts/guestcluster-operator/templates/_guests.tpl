@@ -24,6 +24,13 @@ launcher Pod labels (`labels`), and the label fields to name in messages (`label
       expression: {{ .spec }}.domain.?resources.?requests.orValue({})
     - name: limits
       expression: {{ .spec }}.domain.?resources.?limits.orValue({})
+    # A platform's webhook may lower the requests of the operator's VMs, which their guest then reports.
+    # Velero restores a VM without its owner.
+    - name: mayOvercommit
+      expression: >-
+        object.metadata.?ownerReferences.orValue([]).exists(owner, owner.kind == 'GuestCluster') ||
+        ('guestcluster.dev/cluster-uid' in variables.podLabels &&
+        variables.podLabels[?'guestcluster.dev/cpu'].orValue('') == 'shared')
     # Labels common to all control-plane VMs of a cluster. Any other key would narrow the selector.
     - name: shared
       expression: "variables.keys + ['guestcluster.dev/cluster-uid']"
@@ -61,13 +68,15 @@ launcher Pod labels (`labels`), and the label fields to name in messages (`label
         variables.name + " is a control-plane VM without dedicated CPUs: set domain.cpu.dedicatedCpuPlacement: true,
         or label it guestcluster.dev/cpu: shared"
     - expression: >-
-        !variables.controlPlane || ['cpu', 'memory'].all(key, key in variables.requests && key in variables.limits &&
+        !variables.controlPlane || variables.mayOvercommit ||
+        ['cpu', 'memory'].all(key, key in variables.requests && key in variables.limits &&
         quantity(string(variables.requests[key])).compareTo(quantity(string(variables.limits[key]))) == 0)
       messageExpression: >-
         variables.name + " is a control-plane VM without Guaranteed resources: set the same cpu and memory in
         domain.resources.requests and domain.resources.limits"
     - expression: >-
-        !variables.controlPlane || !has({{ .spec }}.domain.memory) || !has({{ .spec }}.domain.memory.guest) ||
+        !variables.controlPlane || variables.mayOvercommit ||
+        !has({{ .spec }}.domain.memory) || !has({{ .spec }}.domain.memory.guest) ||
         !('memory' in variables.requests) || quantity(string(variables.requests['memory'])).compareTo(
         quantity(string({{ .spec }}.domain.memory.guest))) >= 0
       messageExpression: >-

@@ -56,9 +56,11 @@ spec:
   matchConditions:
     - name: changes
       expression: object.metadata.generation != oldObject.metadata.generation
-    # Without a status, the guest may be about to take its machines back.
+    # Until the operator has written the status, the guest may be about to take its machines back.
     - name: may-have-data
-      expression: oldObject.?status.?initialised.orValue(true) || has(oldObject.status.restore)
+      expression: >-
+        oldObject.?status.?observedGeneration.orValue(0) == 0 ||
+        oldObject.?status.?initialised.orValue(true) || has(oldObject.status.restore)
   variables:
     - name: status
       expression: dyn(oldObject).?status.orValue(dyn({}))

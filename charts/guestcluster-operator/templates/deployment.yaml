@@ -74,6 +74,12 @@ spec:
             {{- if .forceClusterTrafficPolicy }}
             - --force-cluster-traffic-policy
             {{- end }}
+            {{- if ne (.hostAddresses | default "Detect") "Detect" }}
+            - --load-balancers-on-hosts={{ eq .hostAddresses "Always" }}
+            {{- end }}
+            {{- range .reservedHostPorts }}
+            - --reserved-host-port={{ . }}
+            {{- end }}
             {{- range .allowedAnnotations }}
             - --load-balancer-annotation={{ . }}
             {{- end }}
@@ -89,6 +95,9 @@ spec:
             - --csi-{{ kebabcase $name }}-image={{ $image }}
             {{- end }}
             {{- end }}
+            {{- end }}
+            {{- if .Values.helperPods | default dict | values | compact }}
+            - {{ toJson .Values.helperPods | printf "--helper-pods=%s" | quote }}
             {{- end }}
             {{- $nodeImages := dict }}
             {{- range $key, $value := .Values.nodeImages }}

@@ -85,6 +85,12 @@ spec:
     - expression: variables.resource == 'nodes' || variables.inScope || variables.isManaged || variables.isClusterAPI
       reason: Forbidden
       message: the operator may write only in its own namespace and in those labelled guestcluster.dev/guests=true
+    # RBAC allows this only because OwnerReferencesPermissionEnforcement asks for it.
+    - expression: >-
+        request.operation != 'DELETE' || !(variables.resource in ['configmaps', 'persistentvolumeclaims']) ||
+        (variables.resource == 'configmaps' && variables.isClusterAPI)
+      reason: Forbidden
+      message: the operator may change the owners of PVCs and ConfigMaps, but not delete them
     - expression: >-
         variables.resource != 'secrets' ||
         variables.versions.all(secret, secret.?type.orValue('') != 'kubernetes.io/service-account-token')
@@ -106,7 +112,8 @@ spec:
         variables.resource != 'roles' || request.operation == 'DELETE' ||
         (request.operation == 'UPDATE' && variables.new.?rules == variables.old.?rules) ||
         (variables.isCSI && variables.new.rules.all(rule, rule.resources.all(resource,
-        resource in ['datavolumes', 'persistentvolumeclaims'] ? rule.verbs.all(verb, verb in ['get', 'create', 'patch', 'delete']) :
+        resource == 'persistentvolumeclaims' ? rule.verbs.all(verb, verb in ['get', 'create', 'patch']) :
+        resource == 'datavolumes' ? rule.verbs.all(verb, verb in ['get', 'create', 'patch', 'delete']) :
         resource == 'volumesnapshots' ? rule.verbs.all(verb, verb in ['get', 'list', 'create', 'delete']) :
         resource in ['virtualmachines', 'virtualmachineinstances'] ? rule.verbs.all(verb, verb in ['get', 'list']) :
         resource.matches('/(add|remove)volume$') && has(rule.resourceNames)))) ||

@@ -25,7 +25,9 @@ spec:
       expression: "request.operation == 'CREATE' ? dyn({}) : dyn(oldObject).?status.orValue(dyn({}))"
     # Without a status, the guest may be about to take its machines back.
     - name: runs
-      expression: request.operation == 'UPDATE' && variables.status.?initialised.orValue(true)
+      expression: >-
+        request.operation == 'UPDATE' &&
+        (variables.status.?observedGeneration.orValue(0) == 0 || variables.status.?initialised.orValue(true))
     # The effective spec is JSON, which CEL cannot parse.
     - name: classHardens
       expression: variables.status.?class.?effectiveSpec.orValue('').contains('"hardened":true')

@@ -110,6 +110,10 @@ rules:
   - apiGroups: [""]
     resources: ["persistentvolumeclaims"]
     verbs: ["get", "list", "watch", "create", "patch"]
+  # change their owners under OwnerReferencesPermissionEnforcement; a policy denies deletions
+  - apiGroups: [""]
+    resources: ["configmaps", "persistentvolumeclaims"]
+    verbs: ["delete"]
   # detect etcd disks that share a host or zone
   - apiGroups: [""]
     resources: ["persistentvolumes"]

@@ -220,7 +220,7 @@ documented! {
     HandedOver,
     /// The running Kubernetes version cannot be upgraded directly to `spec.version`.
     VersionSkew,
-    /// A user stopped a machine. The operator leaves it stopped.
+    /// A user or the platform stopped a machine. The operator leaves it stopped.
     StoppedByUser,
     /// `spec.paused` is true.
     PausedByUser,
@@ -366,4 +366,12 @@ documented! {
     Restarting,
     /// Warning: a maintenance window never opens, so planned replacements wait.
     InvalidWindow,
+    /// Load balancers use the hosts' addresses, and the endpoint's port belongs to the hosts.
+    HostPortConflict,
+    /// Warning: the endpoint is the address of one host, and fails with it.
+    EndpointOnHost,
+    /// Warning: a VM runs with weaker settings than the operator gave it, as after a mutating webhook.
+    MachineAltered,
+    /// A machine was evicted from a host that is not being drained, and stays there.
+    EvictionDeclined,
 }

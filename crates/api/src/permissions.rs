@@ -199,6 +199,12 @@ pub const RULES: &[Rule] = &[
     ),
     rule(
         "",
+        &["configmaps", "persistentvolumeclaims"],
+        &["delete"],
+        "change their owners under OwnerReferencesPermissionEnforcement; a policy denies deletions",
+    ),
+    rule(
+        "",
         &["persistentvolumes"],
         WATCH,
         "detect etcd disks that share a host or zone",

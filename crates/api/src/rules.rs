@@ -262,10 +262,13 @@ pub(crate) fn machine_counts(schema: &mut Schema) {
     );
 
     let control_plane = "(has(self.controlPlane.replicas) ? self.controlPlane.replicas : self.profile == 'Lab' ? 1 : 3)";
+    // Kubernetes 1.33 ignores the maxLength of an int-or-string, so any string function costs too much.
+    let percentages: Vec<_> = (0..=100).map(|n| format!("'{n}%':{n}")).collect();
+    let percent = format!("{{{}}}[w.rollout.maxSurge]", percentages.join(","));
     let surge = format!(
         "1 + self.workers.map(w, type(w.rollout.maxSurge) == int \
         ? (int(w.rollout.maxSurge) < {size} ? int(w.rollout.maxSurge) : {size}) \
-        : (int(w.rollout.maxSurge.replace('%', '')) * {size} + 99) / 100).sum()"
+        : ({percent} * {size} + 99) / 100).sum()"
     );
     let subnets =
         "[2048, 1024, 512, 256, 128, 64, 32, 16][cidr(self.network.podCIDR).prefixLength() - 13]";

@@ -41,8 +41,8 @@ const EPHEMERAL: Quantity = Quantity::units(50_000_000);
 /// v1.9 count 50 MiB for QEMU instead of 30.
 ///
 /// # Caveats
-/// - These KubeVirt CR settings are ignored: `additionalGuestMemoryOverheadRatio`,
-///   `supportContainerResources` and the `EmulatorThreadCompleteToEvenParity` annotation.
+/// - These KubeVirt CR settings are ignored: `supportContainerResources` and the
+///   `EmulatorThreadCompleteToEvenParity` annotation.
 /// - `devices.kubevirt.io/*` are not counted: a host offers 1,000 of each and reaches its Pod limit
 ///   first.
 #[derive(Clone, Debug, PartialEq)]
@@ -63,6 +63,8 @@ pub struct Launcher {
     pub arm64: bool,
     /// `gpus` and `hostDevices` by resource name, such as `nvidia.com/TU104GL`.
     pub devices: Requests,
+    /// KubeVirt's `additionalGuestMemoryOverheadRatio`.
+    pub overhead_ratio: Option<Quantity>,
 }
 
 impl Launcher {
@@ -77,6 +79,7 @@ impl Launcher {
             console_log: true,
             arm64: false,
             devices: Requests::new(),
+            overhead_ratio: None,
         }
     }
 
@@ -118,7 +121,10 @@ impl Launcher {
         if self.devices.iter().any(|(_, number)| number > zero) {
             overhead += DEVICES;
         }
-        overhead
+        let extra = self.overhead_ratio.map_or(0, |ratio| ratio.milli() - 1000);
+        // KubeVirt multiplies whole kilobytes.
+        let kilobytes = (overhead.ceil() + 999) / 1000 * extra / 1000;
+        overhead + Quantity::units(u64::try_from(kilobytes * 1000).unwrap_or_default())
     }
 
     /// Rounds guest memory up to kilobytes before dividing, as KubeVirt does.
@@ -167,6 +173,14 @@ mod tests {
             let requests = launcher(cpus, memory).requests();
             assert_eq!(bytes(&requests, "memory"), expected, "{memory}, {cpus}");
         }
+    }
+
+    #[test]
+    fn a_ratio_multiplies_the_whole_overhead() {
+        let mut launcher = launcher(4, "8Gi");
+        assert_eq!(launcher.memory_overhead().ceil(), 394_264_576);
+        launcher.overhead_ratio = "1.5".parse().ok();
+        assert_eq!(launcher.memory_overhead().ceil(), 591_396_576);
     }
 
     #[test]

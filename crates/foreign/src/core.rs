@@ -1,6 +1,8 @@
 //! Partial core types, which keep cluster-wide caches small.
 
-use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod, Service, Taint, VolumeNodeAffinity};
+use k8s_openapi::api::core::v1::{
+    Node, NodeAddress, PersistentVolume, Pod, Service, Taint, VolumeNodeAffinity,
+};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -50,6 +52,9 @@ pub struct HostNodeStatus {
     /// Software versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_info: Option<HostInfo>,
+    /// IP addresses and hostnames.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<NodeAddress>,
 }
 
 /// Part of a Node's `nodeInfo`.
@@ -59,6 +64,9 @@ pub struct HostInfo {
     /// Empty until the kubelet has registered.
     #[serde(default)]
     pub kubelet_version: String,
+    /// Name and version of the operating system.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub os_image: String,
 }
 
 /// A Node's condition.
@@ -144,6 +152,23 @@ pub struct SlimService {
     /// Load balancer addresses.
     #[serde(default)]
     pub status: SlimServiceStatus,
+}
+
+impl SlimService {
+    /// Returns the protocols and ports that it has on a load balancer.
+    pub fn exposed_ports(&self) -> Vec<(String, u16)> {
+        let is_exposed = self.spec.type_.as_deref() == Some("LoadBalancer");
+        let ports = self
+            .spec
+            .ports
+            .iter()
+            .filter(|_| is_exposed)
+            .filter_map(|port| {
+                let protocol = port.protocol.as_deref().unwrap_or("TCP").to_owned();
+                Some((protocol, port.port.try_into().ok()?))
+            });
+        ports.collect()
+    }
 }
 
 /// Part of a Service's spec.

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::api::core::v1::Toleration;
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::CustomResource;
 use serde::{Deserialize, Serialize};
@@ -96,6 +98,9 @@ pub struct VirtualMachineInstanceSpec {
     /// PriorityClass of the launcher Pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub priority_class_name: Option<String>,
+    /// Tolerations of the launcher Pod.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tolerations: Vec<Toleration>,
 }
 
 /// Part of a VMI's domain, after KubeVirt's defaulting.
@@ -104,6 +109,30 @@ pub struct InstanceDomain {
     /// Attached devices.
     #[serde(default)]
     pub devices: InstanceDevices,
+    /// CPU placement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cpu: Option<InstanceCpu>,
+    /// Resources, without KubeVirt's overhead.
+    #[serde(default)]
+    pub resources: InstanceResources,
+}
+
+/// Part of a VMI's CPU settings.
+#[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(default, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct InstanceCpu {
+    /// Each vCPU has a host CPU of its own.
+    pub dedicated_cpu_placement: bool,
+}
+
+/// Part of a VMI's resources.
+#[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct InstanceResources {
+    /// Requests by resource name.
+    pub requests: BTreeMap<String, Quantity>,
 }
 
 /// Part of a VMI's devices.
@@ -298,6 +327,9 @@ pub struct KubeVirtSpec {
     /// Cluster-wide settings.
     #[serde(default, skip_serializing_if = "serde_json::Value::is_null")]
     pub configuration: serde_json::Value,
+    /// What an update does to running VMs.
+    #[serde(default, skip_serializing_if = "serde_json::Value::is_null")]
+    pub workload_update_strategy: serde_json::Value,
 }
 
 /// Status of the KubeVirt installation.

@@ -9,7 +9,7 @@ use kube::ResourceExt;
 
 use crate::cache::stores::Stores;
 
-/// Gives a backup or restore Pod the site's proxy, and IDs that its namespace allows.
+/// Gives a backup or restore Pod the site's proxy and scheduling, and IDs that its namespace allows.
 pub(crate) fn adapt_pod(
     stores: &Stores,
     settings: &Settings,
@@ -17,6 +17,7 @@ pub(crate) fn adapt_pod(
     pod: &mut serde_json::Value,
 ) {
     settings.backup_proxy.apply(&mut pod["spec"]);
+    settings.helper_pods.apply(pod);
     let namespace = stores.namespaces.get(&NamespacedName::new("", namespace));
     if let Some(ids) = namespace.and_then(|namespace| PodIds::of_namespace(namespace.annotations()))
     {

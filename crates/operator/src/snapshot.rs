@@ -18,7 +18,7 @@ use kube::{Api, Client};
 
 use crate::cache::capi_machines::{Caches, CapiMachines};
 use crate::cache::stores::Stores;
-use crate::cache::{architecture, capacity, capi_stores, host_pod};
+use crate::cache::{architecture, capacity, capi_stores, host_pod, load_balancing};
 use crate::capk_detection::CapkDetector;
 use crate::controllers::guest_cluster::observe::cached::without_probes;
 use crate::infra_api::{Cached, Namespaced};
@@ -65,10 +65,7 @@ impl Snapshot {
             hosts: list(all(client)).await?,
             host_pods: list(pods).await?,
             // Without it, only guests that do not run yet lack an architecture.
-            kubevirts: match list(all(client)).await {
-                Err(error) if error.is_forbidden() => Store::default(),
-                result => result?,
-            },
+            kubevirts: list_if_permitted(all(client)).await?,
             clusters: list(all(client).slim(put_in_force)).await?,
             ..Stores::default()
         };
@@ -115,10 +112,8 @@ impl Snapshot {
             quotas: list(Watch::new(Api::namespaced(client.clone(), namespace))).await?,
             services: list(owned(client, desired)).await?,
             // Read-only roles exclude Secrets. Status has most of what their metadata records.
-            secrets: match list(owned(client, desired)).await {
-                Err(error) if error.is_forbidden() => Store::default(),
-                result => result?,
-            },
+            secrets: list_if_permitted(owned(client, desired)).await?,
+            load_balancers: list_if_permitted(all(client).fields(load_balancing::SELECTOR)).await?,
             ..machine_stores(client, desired).await?
         };
         let mut observed = without_probes(&stores, cluster, desired);
@@ -188,6 +183,13 @@ fn owned<K: Namespaced>(client: &Client, desired: &Desired) -> Watch<K> {
     Watch::new(Api::namespaced(client.clone(), &desired.identity.namespace))
         .labels(&format!("{}={}", labels::CLUSTER, desired.identity.name))
         .indexed_by(labels::CLUSTER_UID)
+}
+
+async fn list_if_permitted<K: Cached>(watch: Watch<K>) -> Result<Store<K>, ListError> {
+    match list(watch).await {
+        Err(error) if error.is_forbidden() => Ok(Store::default()),
+        result => result,
+    }
 }
 
 /// A kind without a CRD has no objects.

@@ -171,9 +171,12 @@ fn settings(args: &Args) -> Settings {
             max_ports_per_guest: args.max_load_balancer_ports,
             annotations: args.load_balancer_annotations.clone(),
             force_cluster_traffic_policy: args.force_cluster_traffic_policy,
+            on_hosts: args.load_balancers_on_hosts,
+            reserved_host_ports: args.reserved_host_ports.clone(),
         },
         backup_proxy: args.proxy.clone().into(),
         node_images: Arc::new(args.node_images.clone()),
+        helper_pods: Arc::new(args.helper_pods.clone()),
         gateways: args.gateways.clone(),
         autoscaler: guestcluster_planner::autoscaling::Images::new(
             args.autoscaler_repository.clone(),

@@ -39,7 +39,8 @@ pub struct Toleration {
 }
 
 impl Toleration {
-    fn tolerates(&self, taint: &Taint) -> bool {
+    /// Returns whether it matches the taint.
+    pub fn tolerates(&self, taint: &Taint) -> bool {
         let key = match &self.key {
             Some(key) => *key == taint.key,
             None => self.exists,

@@ -135,7 +135,8 @@ pub mod credentials {
 /// The steps of a plan, in order.
 pub mod decide {
     pub use crate::facts::preflight::{
-        PreflightIssue, TESTED_KUBEVIRT, cdi_ignores_checksums, host_refusals, preflight_error,
+        OLDEST_KUBEVIRT, PreflightIssue, TESTED_KUBEVIRT, cdi_ignores_checksums, host_refusals,
+        preflight_error,
     };
     pub use crate::model::version::{is_minor_upgrade, minor_release, parse_version};
     pub use crate::plan::{plan, plan_for_invalid_spec};
@@ -174,7 +175,7 @@ pub mod disruption {
 /// Detects managed objects that others deleted or altered, in either cluster.
 pub mod drift {
     pub use crate::facts::drift::managed;
-    pub use crate::features::drift::compare;
+    pub use crate::features::drift::{compare, is_tolerated};
     pub use crate::model::drift::{Finding, Managed, State};
 }
 
@@ -333,6 +334,19 @@ pub mod restore {
         pub use crate::features::restore::server::{add_etcdutl, objects};
         pub use crate::model::restore::SnapshotServer;
     }
+}
+
+/// How the infrastructure cluster behaves where platforms differ.
+pub mod site {
+    pub use crate::fleet::sample::sample_objects;
+    pub use crate::model::site::alteration::Guarantees;
+    pub use crate::model::site::eviction::{DRAIN_TAINT, Eviction, EvictionRules};
+    pub use crate::model::site::helper_pods::HelperPods;
+    pub use crate::model::site::load_balancing::{
+        LoadBalancing, REQUESTED_ADDRESS, exposed_ports, request_early_address, requested_addresses,
+    };
+    pub use guestcluster_capacity::Taint;
+    pub use guestcluster_placement::Toleration;
 }
 
 /// Arithmetic on untrusted timestamps.

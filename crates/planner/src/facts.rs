@@ -16,6 +16,7 @@ pub(crate) mod images;
 pub(crate) mod inventory;
 pub(crate) mod kept_address;
 pub(crate) mod machines;
+pub(crate) mod migration;
 pub(crate) mod mode;
 pub(crate) mod n_plus_one;
 pub(crate) mod networks;
@@ -50,6 +51,7 @@ use crate::model::action::Blocker;
 use crate::model::desired::{Desired, Pool};
 use crate::model::keys::Keys;
 use crate::model::observed::{Guest, Migration, Observed, Progress};
+use crate::model::site::eviction::Eviction;
 use machines::MachineView;
 use ordinals::Ordinals;
 
@@ -83,6 +85,8 @@ pub(crate) struct Context<'a> {
     pub(crate) deferred: window::Deferred,
     /// Machines that wait for a place in a rollout, by name.
     pub(crate) standbys: BTreeMap<String, standby::Standby>,
+    /// What evicts a machine, apart from HostMaintenances.
+    evictions: BTreeMap<&'a str, Eviction>,
     template_hashes: BTreeMap<String, BTreeSet<String>>,
     rollouts: BTreeMap<String, rollout::Target>,
 }
@@ -108,6 +112,9 @@ impl<'a> Context<'a> {
             template_hashes: by_pool(desired, |pool| {
                 Some(manifests::template_hashes(desired, pool))
             }),
+            evictions: (observed.instances.iter())
+                .filter_map(|(name, vmi)| Some((&**name, eviction::of_vmi(&observed.infra, vmi)?)))
+                .collect(),
             keys: rotation::keys(desired, observed),
             machines,
             old_control_plane_version: None,

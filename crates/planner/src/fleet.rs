@@ -6,4 +6,5 @@ pub(crate) mod drains;
 pub(crate) mod headroom;
 pub(crate) mod maintenance;
 pub(crate) mod preview;
+pub(crate) mod sample;
 pub(crate) mod upkeep;

@@ -42,18 +42,18 @@ pub use hash::{configuration_digest, template_hash, template_hashes};
 pub use image::{golden, golden_for, golden_name, golden_name_for, golden_names, source_in};
 pub(crate) use image::{has_golden, local_pvc};
 pub use machine::{firmware_uuid, network_data, virtual_machine};
-pub(crate) use migration::allow_bridged_migration;
+pub(crate) use migration::{allow_bridged_migration, avoid_rebalancing};
 pub use migration::{
     can_migrate, migrates_within, migration_name, migration_policy, migration_policy_digest,
     vmi_migration,
 };
 pub use network_policy::network_policy;
 pub use node::{bootstrap_options, files_digest, node_file};
-pub(crate) use service::with_ipv4;
 pub use service::{
     address_service, address_slice, endpoint_digest, endpoint_service, former_address_service,
     former_endpoint_service,
 };
+pub(crate) use service::{applied_endpoint, with_ipv4};
 
 /// Returns the labels of every object of a cluster.
 pub fn cluster_labels(desired: &Desired) -> BTreeMap<String, String> {

@@ -28,6 +28,7 @@ pub(crate) mod pod_ids;
 pub(crate) mod restore;
 pub(crate) mod schedule;
 pub(crate) mod security;
+pub(crate) mod site;
 pub(crate) mod time;
 pub(crate) mod turn;
 pub(crate) mod version;

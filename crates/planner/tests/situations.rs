@@ -70,6 +70,7 @@ mod safeguards;
 mod scale_down;
 mod security;
 mod settings;
+mod sites;
 mod spec;
 mod spelling;
 mod spread;

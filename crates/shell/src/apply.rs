@@ -244,7 +244,8 @@ impl Writer {
         }
     }
 
-    fn apply_params(&self) -> PatchParams {
+    /// Returns the parameters of its server-side applies.
+    pub fn apply_params(&self) -> PatchParams {
         PatchParams::apply(self.manager).force()
     }
 

@@ -175,3 +175,13 @@ fn host(number: u32) -> Host {
         ..Host::default()
     }
 }
+
+/// Cordons a machine's host and marks its VMI, as `kubectl drain` does.
+pub fn evict(observed: &mut guestcluster_planner::Observed, machine: &str) {
+    if let Some(vmi) = observed.instances.get_mut(machine) {
+        vmi.evicted_from.clone_from(&vmi.host);
+        for host in &mut observed.infra.hosts {
+            host.unschedulable |= vmi.host.as_ref() == Some(&host.name);
+        }
+    }
+}

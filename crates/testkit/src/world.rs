@@ -151,6 +151,8 @@ pub struct World {
     hosts_down: BTreeSet<String>,
     /// Hosts that are cordoned and being drained.
     draining: BTreeSet<String>,
+    /// Whether each host still has the drain taint that it once got.
+    drain_taints: BTreeMap<String, bool>,
     /// The HostMaintenance policy per host, or `None` once the maintenance has ended.
     maintenances: BTreeMap<String, Option<CapacityPolicy>>,
     /// Whether each observation includes the N+1 analysis.
@@ -205,6 +207,7 @@ impl World {
             former: None,
             hosts_down: BTreeSet::new(),
             draining: BTreeSet::new(),
+            drain_taints: BTreeMap::new(),
             maintenances: BTreeMap::new(),
             n_plus_one: false,
             volume_affinities: BTreeMap::new(),

@@ -201,6 +201,7 @@ fn apiserver(tools: &Path, dir: &Path, etcd: u16, port: u16) -> Command {
         ])
         // Nothing here would remove a new Node's not-ready taint.
         .args(["--disable-admission-plugins", "TaintNodesByCondition"])
+        .arg("--enable-admission-plugins=OwnerReferencesPermissionEnforcement")
         .args(["--etcd-servers", &format!("http://127.0.0.1:{etcd}")])
         .args(["--service-cluster-ip-range", "10.98.0.0/16"])
         .args(["--service-account-issuer", "https://127.0.0.1"])

@@ -6,6 +6,7 @@ use guestcluster_api::labels::{self, Role};
 use guestcluster_foreign::capk::{Endpoint, KubevirtCluster};
 use guestcluster_foreign::core::SlimService;
 use guestcluster_planner::render::{RENDER, digest};
+use guestcluster_planner::site::request_early_address;
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
@@ -45,9 +46,11 @@ pub(super) fn plan(
     if let Some(port) = proxied.filter(|port| recorded_port(infra) != Some(*port)) {
         plan.actions.push(Action::KeepNodePort(port));
     }
-    let desired = service(observed, infra);
+    let mut desired = service(observed, infra);
     let live = observed.service.as_ref();
     if live.is_none_or(|live| !is_up_to_date(live, &desired)) {
+        check_host_ports(observed, &desired)?;
+        request_early_address(&mut desired);
         let refused = observed.refused.as_ref();
         if refused.is_none_or(|refused| refused.is_due) {
             plan.actions.push(Action::ApplyService(desired));
@@ -86,6 +89,20 @@ pub(super) fn plan(
         Some(endpoint) if endpoint.port <= 0 => set_endpoint(infra, &endpoint.host, plan),
         _ => Ok(()),
     }
+}
+
+fn check_host_ports(observed: &Observed, service: &Value) -> Result<(), Verdict> {
+    let held = observed.service.as_ref().map(SlimService::exposed_ports);
+    let Some(conflict) = observed
+        .load_balancing
+        .conflict(service, &held.unwrap_or_default())
+    else {
+        return Ok(());
+    };
+    let message = format!(
+        "{conflict}: set spec.controlPlaneServiceTemplate.spec.type to ClusterIP or NodePort"
+    );
+    Err(Verdict::fails(NOT_PROVISIONED, Severity::Error, message))
 }
 
 /// Cluster API copies the endpoint when it sees `ready`, so it must be set first.

@@ -14,6 +14,7 @@ use guestcluster_foreign::kubevirt::{
 };
 use guestcluster_planner::n_plus_one::Feasibility;
 use guestcluster_planner::observed::{GuestNode, GuestPod, Probe};
+use guestcluster_planner::site::{Eviction, LoadBalancing};
 use kube::{Resource, ResourceExt};
 
 use super::user_data::Content;
@@ -71,6 +72,8 @@ pub struct Observed {
     pub rejections: BTreeMap<String, String>,
     /// The management cluster has the default PriorityClass of control-plane VMs.
     pub has_priority_class: bool,
+    /// How the Service gets an address. Not known for an external cluster.
+    pub load_balancing: std::sync::Arc<LoadBalancing>,
     /// Zones with an eligible host.
     pub zones: BTreeSet<String>,
     /// Hosts being drained by a HostMaintenance, with its capacity policy and analysis.
@@ -96,6 +99,8 @@ pub struct Machine {
     pub vm: Option<VirtualMachine>,
     /// The VMI.
     pub instance: Option<VirtualMachineInstance>,
+    /// What evicts the VMI. Not known in an external cluster, where every eviction counts as a drain.
+    pub eviction: Option<Eviction>,
     /// The launcher Pod.
     pub launcher: Option<LauncherPod>,
     /// The user-data Secret.
@@ -348,11 +353,15 @@ impl Machine {
         effective.or_else(|| spec.pointer("/template/spec/evictionStrategy")?.as_str())
     }
 
-    /// Returns whether KubeVirt has delegated an eviction to us.
+    /// Returns whether KubeVirt has left an eviction to us that is worth a restart.
     pub(super) fn is_evicted(&self) -> bool {
         let status = self.vmi_status();
         let marked = status.and_then(|status| status.evacuation_node_name.as_deref());
         // `evacuationNodeName` stays set after a migration.
-        marked.is_some() && marked == self.host() && self.eviction_strategy() == Some("External")
+        let is_marked = marked.is_some() && marked == self.host();
+        let must_go = self
+            .eviction
+            .map_or(is_marked, |cause| cause != Eviction::Rebalancing);
+        must_go && self.eviction_strategy() == Some("External")
     }
 }

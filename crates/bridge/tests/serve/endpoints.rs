@@ -358,3 +358,22 @@ fn repairs_backends_unless_an_older_release_wrote_the_service() {
         }
     }
 }
+
+#[test]
+fn a_load_balancer_takes_no_port_of_the_hosts_and_needs_no_backend() {
+    let mut world = World::new(Schema::V1Beta1);
+    world.service_type("LoadBalancer");
+    let plain = world.observed.load_balancing.clone();
+    std::sync::Arc::make_mut(&mut world.observed.load_balancing)
+        .on_hosts
+        .insert(String::new());
+    world.step();
+    assert!(world.observed.service.is_none());
+    assert_eq!(world.cluster_reason(), "LoadBalancerProvisioningFailed");
+    world.observed.load_balancing = plain;
+    world.step();
+    assert_eq!(
+        world.applied["metadata"]["annotations"]["kube-vip.io/allow-reconcile-without-endpoints"],
+        "true"
+    );
+}

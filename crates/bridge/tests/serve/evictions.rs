@@ -6,6 +6,7 @@ use guestcluster_bridge::serve::{self, Machine, Schema};
 use guestcluster_planner::maintenance::EvictionStatus;
 use guestcluster_planner::n_plus_one::Feasibility;
 use guestcluster_planner::observed::{GuestPod, Probe};
+use guestcluster_planner::site::Eviction;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
@@ -40,6 +41,22 @@ fn drains_restarts_and_uncordons_worker() {
         Some(world.now),
         "now the other"
     );
+}
+
+#[test]
+fn follows_the_drain_taint_and_not_a_descheduler() {
+    for (cause, expected) in [
+        (Eviction::DrainTaint, &["SetDrain"][..]),
+        (Eviction::Rebalancing, &[]),
+    ] {
+        let mut world = World::settled(Schema::V1Beta1, 1, 2);
+        if cause == Eviction::Rebalancing {
+            world.evict("c-w-1");
+        }
+        world.observed.machines.get_mut("c-w-1").unwrap().eviction = Some(cause);
+        world.step();
+        assert_eq!(kinds(&world.step()), expected);
+    }
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Limits capacity checks to the hosts of a machine's CPU architecture.
+//! Adds to capacity checks what KubeVirt adds to a VM: its CPU architecture and memory overhead.
 //!
 //! Our VMs name no architecture. KubeVirt fills in its default, and adds it to the launcher Pod's
 //! node selector. Only the scheduling requirements change here, never a VM or its hash.
@@ -28,7 +28,9 @@ pub(crate) fn select_for_guest(stores: &Stores, desired: &mut Desired) {
             found.or_else(|| kubevirt.status.as_ref()?.default_architecture.clone())
         })
     });
+    let ratio = stores.kubevirt_setting("/additionalGuestMemoryOverheadRatio");
     for pool in desired.all_pools_mut() {
+        pool.overhead_ratio = ratio.as_ref().and_then(|ratio| ratio.parse().ok());
         select(&mut pool.requirements.node_selector, architecture.clone());
     }
 }

@@ -29,7 +29,7 @@ pub fn allocations(stores: &Stores, key: &NamespacedName, uid: &str) -> Vec<Allo
     pods.iter().filter_map(|pod| to_allocation(pod)).collect()
 }
 
-fn to_host(object: &HostNode) -> Host {
+pub(super) fn to_host(object: &HostNode) -> Host {
     let taint = |taint: &k8s_openapi::api::core::v1::Taint| Taint {
         key: taint.key.clone(),
         value: taint.value.clone().unwrap_or_default(),

@@ -17,6 +17,7 @@ use guestcluster_planner::observed::{
     Launcher, NetworkPolicy, Pause, Secret, Service, Slice, Vm, Vmi,
 };
 use guestcluster_planner::render;
+use guestcluster_planner::site::{Guarantees, Toleration};
 use guestcluster_planner::turns::Turn;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::{Resource, ResourceExt};
@@ -25,7 +26,7 @@ pub(crate) use data_volume::disk;
 pub(crate) use meta::{controller_uid, meta, nic_record};
 pub(crate) use migration::{migration, migration_policy, pod_addresses, target_address};
 
-use crate::cache::views::SlimSlice;
+use crate::cache::views::{OUTDATED_LAUNCHER, SlimSlice};
 
 pub(crate) fn secret<K: Resource>(object: &K) -> Secret {
     let annotations = object.annotations();
@@ -78,6 +79,7 @@ pub(crate) fn service(object: &SlimService) -> Service {
         cluster_ip: cluster_ip(object).map(str::to_owned),
         node_port: node_port.and_then(|port| u16::try_from(port).ok()),
         mirrored_ports: mirrored_ports(object),
+        exposed_ports: object.exposed_ports(),
         load_balancer: ingress
             .flat_map(|ingress| [&ingress.ip, &ingress.hostname])
             .flatten()
@@ -177,6 +179,9 @@ pub(crate) fn to_vmi(object: &VirtualMachineInstance, launcher: Option<&Launcher
         priority_class: object.spec.priority_class_name.clone(),
         failure: message(&status.conditions, "Synchronized", "False"),
         warning: None,
+        has_outdated_launcher: object.labels().contains_key(OUTDATED_LAUNCHER),
+        tolerations: object.spec.tolerations.iter().map(toleration).collect(),
+        guarantees: Guarantees::of(&object.spec),
         pod_addresses: None,
         migratable: migration::migratable(&status.conditions),
         pause: (status.conditions.iter())
@@ -188,6 +193,15 @@ pub(crate) fn to_vmi(object: &VirtualMachineInstance, launcher: Option<&Launcher
         hotplugged: status.hotplugged,
         evicted_from: status.evacuation_node_name.filter(|host| !host.is_empty()),
         launcher: launcher.map(self::launcher),
+    }
+}
+
+fn toleration(spec: &k8s_openapi::api::core::v1::Toleration) -> Toleration {
+    Toleration {
+        key: spec.key.clone().filter(|key| !key.is_empty()),
+        exists: spec.operator.as_deref() == Some("Exists"),
+        value: spec.value.clone().unwrap_or_default(),
+        effect: spec.effect.clone().filter(|effect| !effect.is_empty()),
     }
 }
 

@@ -8,33 +8,77 @@ use guestcluster_foreign::kubevirt::VirtualMachineInstance;
 use guestcluster_planner::maintenance;
 use guestcluster_planner::n_plus_one::Drains;
 use guestcluster_planner::observed::VolumeAffinity;
+use guestcluster_planner::site::{Eviction, EvictionRules};
 use guestcluster_shell::NamespacedName;
 use kube::ResourceExt;
 
 use super::capi_machines::CapiMachines;
 use super::stores::Stores;
 use super::volume::node_affinity;
+use super::{capacity, convert};
 
-/// Returns the drains of all HostMaintenances, and those of `kubectl drain` that compete with them.
+/// Returns the drains of all HostMaintenances, and the other drains that compete with them.
 pub fn drains(stores: &Stores, capi: &CapiMachines) -> Drains {
     let mut drains = maintenance::drains(stores.maintenances.all().iter().map(AsRef::as_ref));
     if drains.is_empty() {
         return drains;
     }
-    let is_cordoned = |host: &String| {
-        let node = stores.hosts.get(&NamespacedName::new("", host));
-        node.is_some_and(|node| node.spec.unschedulable)
+    let evacuated = |vmi: &Arc<VirtualMachineInstance>| {
+        let is_drain = matches!(
+            eviction(stores, vmi)?,
+            Eviction::Drain | Eviction::DrainTaint
+        );
+        vmi.status.as_ref()?.node_name.clone().filter(|_| is_drain)
     };
-    let evacuated =
-        |vmi: &Arc<VirtualMachineInstance>| vmi.status.as_ref()?.evacuation_node_name.clone();
     let hosts: Vec<_> = capi.vmis().iter().filter_map(evacuated).collect();
     let hosts = stores.instances.fold(hosts, |mut hosts, vmi| {
         hosts.extend(evacuated(vmi));
         hosts
     });
-    drains.started.extend(hosts.into_iter().filter(is_cordoned));
+    drains.started.extend(hosts);
     drains.volumes = volumes(stores, capi);
     drains
+}
+
+/// Returns what evicts a VMI, apart from a HostMaintenance.
+pub(crate) fn eviction(stores: &Stores, vmi: &VirtualMachineInstance) -> Option<Eviction> {
+    let status = vmi.status.as_ref()?;
+    let host = stores
+        .hosts
+        .get(&NamespacedName::new("", status.node_name.as_ref()?))?;
+    // Spares the conversions for nearly every VMI.
+    if host.spec.taints.is_empty() && status.evacuation_node_name.is_none() {
+        return None;
+    }
+    let mut vmi = convert::to_vmi(vmi, None);
+    vmi.evicted_from
+        .take_if(|marked| vmi.host.as_ref() != Some(marked));
+    eviction_rules(stores).classify(&vmi, &capacity::to_host(&host))
+}
+
+pub(crate) fn eviction_rules(stores: &Stores) -> EvictionRules {
+    let mut rules = EvictionRules::default();
+    rules.drain_taint = stores.kubevirt_setting("/migrations/nodeDrainTaintKey");
+    rules.updates_by_eviction = stores.kubevirts.all().iter().any(|kubevirt| {
+        let methods = kubevirt.spec.workload_update_strategy["workloadUpdateMethods"].as_array();
+        methods
+            .into_iter()
+            .flatten()
+            .any(|method| method == "Evict")
+    });
+    let cordons = stores
+        .maintenances
+        .all()
+        .into_iter()
+        .filter_map(|maintenance| {
+            let host = stores
+                .hosts
+                .get(&NamespacedName::new("", &maintenance.spec.node_name))?;
+            let is_own = *host.annotations().get(labels::CORDONED_BY)? == maintenance.name_any();
+            is_own.then_some((host.name_any(), maintenance.creation_timestamp()?.0))
+        });
+    rules.own_cordons = cordons.collect();
+    rules
 }
 
 /// Returns PV node affinities by machine (`namespace/name`).

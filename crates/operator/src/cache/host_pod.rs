@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use guestcluster_api::labels;
 use guestcluster_capacity::{InitContainer, NotAQuantity, PodShape, Requests};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{ContainerPort, Pod};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::api::ObjectMeta;
 use kube::{Resource, ResourceExt};
@@ -31,6 +31,8 @@ pub struct HostPod {
     pub host: Box<str>,
     /// Effective requests, as the scheduler counts them.
     pub requests: Requests,
+    /// The protocols and ports that it has on its host.
+    pub host_ports: Box<[(String, u16)]>,
 }
 
 /// Strips a Pod's metadata to its name. Only launcher Pods keep our labels, so that importer Pods
@@ -85,6 +87,7 @@ struct Spec {
 struct Container {
     name: String,
     restart_policy: Option<String>,
+    ports: Vec<ContainerPort>,
     resources: Resources,
 }
 
@@ -146,7 +149,15 @@ impl TryFrom<RawPod> for HostPod {
             whole: parse_requests(&pod.spec.resources.requests)?,
             overhead: parse_requests(&pod.spec.overhead)?,
         };
+        let ports = pod
+            .spec
+            .containers
+            .iter()
+            .flat_map(|container| &container.ports);
+        let ports = ports
+            .filter_map(|port| Some((port.protocol.clone()?, port.host_port?.try_into().ok()?)));
         Ok(Self {
+            host_ports: ports.collect(),
             metadata: pod.metadata,
             host: pod.spec.node_name,
             requests: shape.requests(),
@@ -273,6 +284,14 @@ mod tests {
         let mut pod = serde_json::from_value(json!({ "metadata": { "labels": labels } })).unwrap();
         slim_pod(&mut pod);
         assert_eq!(pod.metadata.labels, None);
+    }
+
+    #[test]
+    fn keeps_only_host_ports() {
+        let ports = [None, Some(443)]
+            .map(|port| json!({ "containerPort": 8443, "hostPort": port, "protocol": "TCP" }));
+        let pod = pod(&json!({ "containers": [{ "ports": ports }] }), &json!({}));
+        assert_eq!(*pod.host_ports, [("TCP".to_owned(), 443)]);
     }
 
     #[test]

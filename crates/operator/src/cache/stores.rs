@@ -86,6 +86,10 @@ pub struct Stores {
     pub services: Store<SlimService>,
     /// EndpointSlices of those Services.
     pub slices: Store<SlimSlice>,
+    /// All LoadBalancer Services, whoever owns them.
+    pub load_balancers: Store<super::load_balancing::LoadBalancer>,
+    /// What they and the hosts show about the site.
+    pub load_balancing: super::load_balancing::Detected,
     /// Launcher Pods, including pending and terminated ones.
     pub launchers: Store<LauncherPod>,
     /// All scheduled Pods that have not terminated.
@@ -114,6 +118,22 @@ impl Stores {
     /// Returns a guest in a form that cannot be written back.
     pub(crate) fn guest(&self, key: &NamespacedName) -> Option<InForce> {
         self.clusters.get(key).map(InForce::assume)
+    }
+
+    /// Returns the string at a JSON pointer into KubeVirt's `spec.configuration`.
+    pub(crate) fn kubevirt_setting(&self, pointer: &str) -> Option<String> {
+        self.kubevirts.fold(None, |found, kubevirt| {
+            found.or_else(|| {
+                Some(
+                    kubevirt
+                        .spec
+                        .configuration
+                        .pointer(pointer)?
+                        .as_str()?
+                        .to_owned(),
+                )
+            })
+        })
     }
 
     /// Returns KubeVirt's storage feature gates that are known to be off.

@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 
 /// The label that ties an EndpointSlice to its Service.
 pub(crate) const SERVICE_NAME: &str = "kubernetes.io/service-name";
+/// KubeVirt's label on a VMI that started before its last update.
+pub(crate) const OUTDATED_LAUNCHER: &str = "kubevirt.io/outdatedLauncherImage";
 
 /// An EndpointSlice: its addresses.
 #[derive(Resource, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -66,6 +68,7 @@ pub fn slim<K: Resource>(object: &mut K) {
         key.split('/').next() == Some(labels::GROUP)
             || key == labels::DELETE_MACHINE
             || key == SERVICE_NAME
+            || key == OUTDATED_LAUNCHER
     };
     let meta = object.meta_mut();
     let is_managed = meta

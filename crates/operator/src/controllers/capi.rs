@@ -39,6 +39,7 @@ use serde::Serialize;
 use tracing::{debug, info};
 
 use crate::cache::capi_stores::{Queues, Stores};
+use crate::cache::stores::Stores as SiteStores;
 use crate::cache::stores::{STALE_CACHE_RETRY, is_behind};
 use crate::capk_detection::CapkDetector;
 use crate::error::Error;
@@ -60,6 +61,13 @@ const CAPK_RETRY: Duration = Duration::from_secs(10);
 /// How long progress-only status changes are batched.
 const STATUS_DELAY: Duration = Duration::from_secs(10);
 
+/// From what the provider learns how the management cluster drains hosts and assigns addresses.
+#[derive(Clone, Debug, Default)]
+pub struct Site {
+    pub(crate) stores: SiteStores,
+    pub(crate) limits: guestcluster_planner::load_balancers::Limits,
+}
+
 /// State shared by all reconciles.
 struct Context {
     /// Schema of the CAPK CRDs, and the contract that they declare.
@@ -70,6 +78,7 @@ struct Context {
     local: Arc<InfraCluster>,
     external: ExternalClusters,
     hosts: Store<HostNode>,
+    site: Site,
     priority_classes: Store<PartialObjectMeta<PriorityClass>>,
     maintenances: Store<HostMaintenance>,
     analyzer: Analyzer,

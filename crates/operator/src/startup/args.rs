@@ -68,6 +68,18 @@ pub struct Args {
     #[arg(long = "load-balancer-annotation", value_name = "KEY", value_parser = annotation_pattern)]
     pub load_balancer_annotations: Vec<String>,
 
+    /// Whether LoadBalancer Services without a class get the hosts' own addresses. Default: detected.
+    #[arg(long, value_name = "true|false")]
+    pub load_balancers_on_hosts: Option<bool>,
+
+    /// A further port that no guest may take on those addresses. Repeatable.
+    #[arg(long = "reserved-host-port", value_name = "PORT")]
+    pub reserved_host_ports: Vec<u16>,
+
+    /// Tolerations, node selector and labels of the Pods beside the VMs: the chart value `helperPods`, as JSON.
+    #[arg(long, value_name = "JSON", default_value = "{}")]
+    pub helper_pods: guestcluster_planner::site::HelperPods,
+
     /// Listen address for /healthz, /readyz and /metrics.
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:8081")]
     pub http_address: SocketAddr,

@@ -76,6 +76,10 @@ pub(super) fn provider(context: &Context, capi: &CapiMachines) -> capi::Provider
         hosts: context.stores.hosts.clone(),
         maintenances: context.stores.maintenances.clone(),
         priority_classes: context.stores.priority_classes.clone(),
+        site: capi::Site {
+            stores: context.stores.clone(),
+            limits: context.settings.load_balancers.clone(),
+        },
         bridged: capi.clone(),
         forecast: context.forecast.clone(),
         secrets: context.secrets.clone(),

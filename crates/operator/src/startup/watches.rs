@@ -17,7 +17,8 @@
 //! | PVC, Secret, NetworkPolicy | metadata, owned | owner |
 //! | Deployment, ServiceAccount, Role, RoleBinding, MachineSet, Machine, TLSRoute | partial, owned | owner |
 //! | launcher Pod | partial, owned | owner, maintenances |
-//! | scheduled Pod | requests | N+1 analysis |
+//! | any LoadBalancer Service | addresses and ports | nothing: a guest that waits for a port requeues itself |
+//! | scheduled Pod | requests and host ports | N+1 analysis |
 //! | Node | partial | all clusters, maintenances, N+1 analysis |
 //! | StorageClass, PriorityClass, StorageProfile, ServiceCIDR, KubeVirt, CDI | partial | all clusters |
 //! | ResourceQuota | spec and status | clusters in its namespace |
@@ -41,17 +42,17 @@ use guestcluster_shell::error::is_absent;
 use guestcluster_shell::queue::Queue;
 use guestcluster_shell::store::{Store, Watch};
 use k8s_openapi::api::core::v1::Pod;
-use kube::{Api, Client, Resource};
+use kube::{Api, Client, Resource, ResourceExt};
 use serde::Serialize;
 use tracing::warn;
 
-use crate::cache::backups;
 use crate::cache::capi_machines::CapiMachines;
 use crate::cache::csi::CsiStores;
 use crate::cache::host_pod::{self, HostPod};
 use crate::cache::stores::Stores;
 use crate::cache::sync::SyncGate;
 use crate::cache::views::{slim, slim_volume};
+use crate::cache::{backups, load_balancing};
 use crate::controllers::guest_cluster::state::ClusterStates;
 use crate::infra_api::Cached;
 use crate::n_plus_one::Analyzer;
@@ -226,6 +227,7 @@ impl Builder<'_> {
         installed: Installed,
     ) -> Stores {
         let disks = self.disks(installed.cdi);
+        let load_balancers = Watch::new(self.all()).fields(load_balancing::SELECTOR);
         Stores {
             clusters,
             maintenances,
@@ -258,6 +260,8 @@ impl Builder<'_> {
             routes: self.owned(Triggers::child, installed.routes),
             snapshots: self.owned(Triggers::snapshot, installed.snapshots),
             launchers: self.launchers(),
+            load_balancers: self.add(load_balancers, true, |_, _| {}),
+            load_balancing: load_balancing::Detected::default(),
             host_pods: self.host_pods(),
             hosts: self.hosts(),
             storage_classes: self.global(true),
@@ -376,6 +380,7 @@ impl Builder<'_> {
             let is_gone = cached.get(&NamespacedName::of(host)).is_none();
             if changes.has_changed(host, is_gone) {
                 triggers.all_maintenances();
+                triggers.capi_machines.enqueue_clusters_on(&host.name_any());
                 triggers.analyzer.invalidate();
                 triggers.all_clusters();
             }

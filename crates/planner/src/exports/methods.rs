@@ -25,6 +25,11 @@ impl Managed {
     pub fn manifest(&self, desired: &Desired, observed: &Observed) -> Option<Value> {
         drift::manifest(self, desired, observed)
     }
+
+    /// Returns the manifest that a repair applies in the infrastructure cluster.
+    pub fn repair(&self, desired: &Desired, observed: &Observed) -> Option<Value> {
+        drift::applied(self, desired, observed).map(|object| object.body)
+    }
 }
 
 impl Fleet {

@@ -24,6 +24,7 @@ use crate::model::action::Plan;
 use crate::model::desired::Pool;
 use crate::model::disruption::DisruptionReason;
 use crate::model::observed::Observed;
+use crate::model::site::eviction::Eviction;
 use crate::model::time::after;
 
 /// How long an eviction waits for other workers.
@@ -209,8 +210,18 @@ pub(crate) fn held_since(
     plan: &Plan,
     now: Timestamp,
 ) -> Option<Timestamp> {
-    let is_evicted = machine.live_vmi()?.evicted_from.is_some()
-        || observed.infra.emptied.contains_key(machine.host()?);
+    let is_evicted =
+        super::eviction::of_vmi(&observed.infra, machine.live_vmi()?).is_some_and(|eviction| {
+            match eviction {
+                Eviction::Drain | Eviction::DrainTaint => true,
+                // The next window starts a new wait.
+                Eviction::Update => plan
+                    .holds
+                    .iter()
+                    .all(|hold| hold.reason != guestcluster_api::Reason::EvictionDeclined),
+                Eviction::Rebalancing => false,
+            }
+        }) || observed.infra.emptied.contains_key(machine.host()?);
     let is_held = plan.held_evictions.contains(&machine.name);
     recorded_hold(machine)
         .filter(|_| is_evicted)

@@ -111,8 +111,11 @@ pub(crate) fn manifest(object: &Managed, desired: &Desired, observed: &Observed)
     let system = |name: &str| json!({ "name": name, "namespace": "kube-system" });
     let addon = |kind: &str, name| json!({ "apiVersion": "apps/v1", "kind": kind, "metadata": system(name) });
     Some(match object {
-        Managed::Endpoint
-        | Managed::MigrationPolicy
+        Managed::Endpoint => {
+            manifests::endpoint_service(&endpoint::with_machine_source_ranges(desired, observed))
+                .body
+        }
+        Managed::MigrationPolicy
         | Managed::NetworkPolicy
         | Managed::Address(_)
         | Managed::AddressSlice(_)
@@ -144,7 +147,7 @@ pub(crate) fn applied(object: &Managed, desired: &Desired, observed: &Observed) 
     let pool = |name: &str| desired.pool(observed.services.get(name)?.meta.pool.as_ref()?);
     Some(match object {
         Managed::Endpoint => {
-            manifests::endpoint_service(&endpoint::with_machine_source_ranges(desired, observed))
+            manifests::applied_endpoint(&endpoint::with_machine_source_ranges(desired, observed))
         }
         Managed::Csi(kind) => controller::object(desired, observed, *kind)?,
         Managed::MigrationPolicy => manifests::migration_policy(desired),

@@ -1,5 +1,5 @@
-//! Determines which machines must leave their host: for a KubeVirt eviction, a HostMaintenance or
-//! control-plane co-location.
+//! Determines which machines must leave their host: for an eviction, a drain taint,
+//! a HostMaintenance or control-plane co-location.
 
 use std::collections::BTreeMap;
 
@@ -8,18 +8,55 @@ use guestcluster_api::spec::{CoLocation, Profile};
 use guestcluster_placement::{Rollout, reasons};
 
 use super::machines::MachineView;
-use super::{Context, capacity, quorum};
+use super::{Context, capacity, migration, quorum};
 use crate::model::disruption::{DisruptionReason, may_evict_without_host};
 use crate::model::n_plus_one::Feasibility;
+use crate::model::observed::{Infra, Vmi};
+use crate::model::site::eviction::Eviction;
+
+/// Returns what evicts a VMI, apart from a HostMaintenance.
+pub(super) fn of_vmi(infra: &Infra, vmi: &Vmi) -> Option<Eviction> {
+    let host = infra
+        .hosts
+        .iter()
+        .find(|host| vmi.host.as_ref() == Some(&host.name))?;
+    // Only `kubectl drain` overrides a maintenance's policy.
+    infra
+        .evictions
+        .classify(vmi, host)
+        .filter(|eviction| *eviction == Eviction::Drain || !infra.emptied.contains_key(&host.name))
+}
+
+pub(crate) fn of(context: &Context<'_>, machine: &MachineView<'_>) -> Option<Eviction> {
+    context.evictions.get(&*machine.name).copied()
+}
 
 /// Returns whether the machine's eviction is requested and allowed.
 ///
-/// KubeVirt evictions are honoured regardless of capacity, because a user asked for them
-/// explicitly, for example with `kubectl drain`.
+/// Only a HostMaintenance checks capacity. Other drains have no way to ask for that.
 pub(crate) fn must_leave_host(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     let is_draining = |host: &str| context.observed.infra.emptied.contains_key(host);
-    machine.instance.is_some_and(|i| i.evicted_from.is_some())
+    (of(context, machine).is_some() && refusal(context, machine).is_none())
         || (machine.host().is_some_and(is_draining) && blocker(context, machine).is_none())
+}
+
+/// Returns why an eviction is not worth the restart that it would take.
+pub(crate) fn refusal(context: &Context<'_>, machine: &MachineView<'_>) -> Option<String> {
+    let (name, host) = (&machine.name, machine.live_vmi()?.host.as_ref()?);
+    let message = match of(context, machine)? {
+        Eviction::Drain | Eviction::DrainTaint => return None,
+        // A restart that has begun finishes.
+        Eviction::Update if machine.is_drained() => return None,
+        Eviction::Update => format!(
+            "{name} must restart for an update of KubeVirt. {}",
+            context.desired.calendar().wait(context.now)?
+        ),
+        Eviction::Rebalancing => format!(
+            "{name} was evicted, but stays because it cannot live-migrate and {host} is not being \
+             drained. It moves once {host} is cordoned. To cancel, run `kubectl guestcluster undrain {host}`"
+        ),
+    };
+    (!migration::avoids_restart(context, machine)).then_some(message)
 }
 
 /// Returns whether the drain of the machine's host no longer waits for the guest.
@@ -36,7 +73,8 @@ pub(crate) fn blocker(context: &Context<'_>, machine: &MachineView<'_>) -> Optio
     let is_redundant = machine.role == Role::ControlPlane
         && quorum::allows(context, machine, DisruptionReason::Evicted);
     // A migrating machine has a target host already, which its own Pod may have filled.
-    if machine.live_vmi()?.evicted_from.is_some()
+    if machine.live_vmi().is_none()
+        || of(context, machine).is_some()
         || may_evict_without_host(policy, is_redundant)
         || context.is_migrating(machine)
     {

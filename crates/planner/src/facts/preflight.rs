@@ -1,6 +1,7 @@
 //! Checks that the infrastructure cluster can run the spec, before anything is created.
 
 mod root_disks;
+mod site;
 
 use std::ops::RangeInclusive;
 
@@ -25,6 +26,8 @@ pub struct PreflightIssue {
 
 /// KubeVirt releases that the project is tested with.
 pub const TESTED_KUBEVIRT: RangeInclusive<(u32, u32)> = (1, 8)..=(1, 9);
+/// The oldest KubeVirt whose schema has every field of our VMs.
+pub const OLDEST_KUBEVIRT: (u32, u32) = (1, 6);
 
 /// Returns the first failed preflight check.
 pub fn preflight_error(
@@ -56,6 +59,7 @@ fn first_error(
         .or(skew)
         .or_else(|| cidr_overlap(desired, observed))
         .or_else(|| overlay_port(desired))
+        .or_else(|| site::endpoint_on_host_port(desired, observed))
         .or_else(|| storage_classes(desired, observed))
         .or_else(|| image_namespace(desired, observed))
 }
@@ -66,6 +70,8 @@ pub(crate) fn preflight_warning(desired: &Desired, observed: &Observed) -> Optio
         .or_else(|| older_image(desired, observed))
         .or_else(|| root_disks::missing_gate(desired, observed))
         .or_else(|| root_disks::not_expanded(desired, observed))
+        .or_else(|| site::altered_machine(desired, observed))
+        .or_else(|| site::endpoint_on_one_host(desired, observed))
         .or_else(|| untested_version(&desired.as_requested()))
         .or_else(|| untested_kubevirt(observed))
 }
@@ -225,7 +231,7 @@ fn skew_of(
 fn kubevirt(observed: &Observed) -> Option<PreflightIssue> {
     let message = match observed.infra.kubevirt.as_deref() {
         None => "KubeVirt is not installed: install KubeVirt v1.8 or v1.9".to_owned(),
-        Some(release) if minor_release(release)? >= *TESTED_KUBEVIRT.start() => return None,
+        Some(release) if minor_release(release)? >= OLDEST_KUBEVIRT => return None,
         Some(release) => format!("KubeVirt {release} is not supported: install v1.8 or v1.9"),
     };
     Some(PreflightIssue {

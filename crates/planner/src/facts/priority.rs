@@ -8,13 +8,7 @@ use serde_json::json;
 use crate::model::action::Object;
 use crate::model::desired::Pool;
 use crate::model::observed::{Infra, Observed};
-
-/// Kubernetes deletes a Pod five minutes after its host gets one of these taints. Hosts that had
-/// only lost contact would stop their etcd members together when they reconnect.
-const HOST_OUTAGE_TAINTS: [&str; 2] = [
-    "node.kubernetes.io/not-ready",
-    "node.kubernetes.io/unreachable",
-];
+use crate::model::site::eviction::HOST_OUTAGE_TAINTS;
 
 fn exists(infra: &Infra, class: &str) -> Option<bool> {
     Some(infra.priority_classes.as_ref()?.contains(class))
@@ -44,6 +38,8 @@ pub(crate) fn protect(mut vm: Object, infra: &Infra, pool: &Pool) -> Object {
         spec["priorityClassName"] = json!(class);
     }
     let mut tolerations = spec["tolerations"].as_array().cloned().unwrap_or_default();
+    // Kubernetes deletes a Pod five minutes after its host gets one of these. Hosts that had only
+    // lost contact would stop their etcd members together when they reconnect.
     for key in HOST_OUTAGE_TAINTS {
         if tolerations.iter().all(|own| own["key"] != key) {
             tolerations.push(json!({ "key": key, "operator": "Exists", "effect": "NoExecute" }));

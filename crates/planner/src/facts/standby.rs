@@ -169,5 +169,5 @@ pub(crate) fn must_move(context: &Context<'_>, machine: &MachineView<'_>) -> boo
     !machine.is_leaving()
         && (machine.host_is_dead
             || machine.host().is_some_and(is_draining)
-            || machine.instance.is_some_and(|i| i.evicted_from.is_some()))
+            || super::eviction::must_leave_host(context, machine))
 }

@@ -14,7 +14,7 @@ use guestcluster_api::GuestClusterStatus;
 use crate::model::drift::State;
 use crate::model::observed::Observed;
 
-pub use compare::compare;
+pub use compare::{compare, is_tolerated};
 
 /// Returns the next `status.enforced`.
 pub(crate) fn enforced(observed: &Observed, previous: &GuestClusterStatus) -> Vec<String> {

@@ -16,6 +16,7 @@
 //! 7. Adopted machines are replaced instead of moved.
 //! 8. A HostMaintenance evicts a machine that fits nowhere else only if its policy allows it.
 //! 9. A forced drain needs neither the guest API nor a Node drain, but still needs quorum.
+//! 10. Rebalancing restarts no machine, and an update of KubeVirt none outside the maintenance window.
 
 mod colocation;
 mod drain;
@@ -45,7 +46,6 @@ use crate::model::disruption::DisruptionReason;
 use crate::model::observed::Launcher;
 use crate::model::restore;
 
-pub(crate) use live_migration::MIGRATION_TIMEOUT;
 pub(crate) use remediation::{
     REMEDIATION_RESET_AFTER, backoff_elapsed, remediations, report_lost_member, will_replace,
 };
@@ -268,9 +268,12 @@ fn report_unmanaged(context: &Context<'_>, plan: &mut PlanBuilder) {
     }
 }
 
-/// Reports machines that cannot leave a draining host.
+/// Reports machines that stay on a host which they are asked to leave.
 fn report_blocked_evictions(context: &Context<'_>, plan: &mut PlanBuilder) {
     for machine in context.machines.values() {
+        if let Some(message) = eviction::refusal(context, machine) {
+            plan.block(Reason::EvictionDeclined, message);
+        }
         let Some(reason) = eviction::blocker(context, machine) else {
             continue;
         };

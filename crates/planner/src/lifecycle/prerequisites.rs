@@ -8,6 +8,7 @@ use super::{Flow, PlanBuilder, gateway};
 use crate::facts::{Context, endpoint, rotation};
 use crate::manifests;
 use crate::model::action::{Action, CaKind};
+use crate::model::site::load_balancing::REQUESTED_ADDRESS;
 use crate::model::{self, address};
 
 /// Generates missing CAs, but only before any machine exists. A new CA would not match existing
@@ -71,7 +72,7 @@ pub(crate) fn endpoint(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     } else if service.and_then(|service| service.render.as_ref()) != Some(&digest)
         && !context.observed.is_endpoint_closed()
     {
-        let mut object = manifests::endpoint_service(&desired);
+        let mut object = manifests::applied_endpoint(&desired);
         if service.is_none() {
             object = manifests::with_ipv4(object);
         }
@@ -94,8 +95,15 @@ pub(crate) fn endpoint(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         plan.block_once(blocker);
         return Flow::Stop;
     }
+    let needs_request = context.observed.infra.load_balancing.only_on_request
+        && desired.endpoint().load_balancer_class.is_none();
     let message = match (service, desired.endpoint().type_) {
         (None, _) => format!("Creating Service {name}"),
+        (_, EndpointType::LoadBalancer) if needs_request => format!(
+            "Service {name} has no load balancer address yet, and only Services that ask for one \
+             have one here. Name a free address in spec.controlPlane.endpoint.annotations, with \
+             your load balancer's key, such as {REQUESTED_ADDRESS}"
+        ),
         (_, EndpointType::LoadBalancer) => format!(
             "Service {name} has no load balancer address yet. Check that the infrastructure \
              cluster has a load balancer with a free IP. Without one, recreate the GuestCluster \

@@ -185,7 +185,7 @@ fn report_stopped(context: &Context<'_>, plan: &mut PlanBuilder) {
         plan.block_on_user(
             Reason::StoppedByUser,
             format!(
-                "{name} was stopped by a user: start it with `virtctl start {name} -n {}`",
+                "{name} was stopped by a user or the platform: start it with `virtctl start {name} -n {}`",
                 context.desired.identity.namespace
             ),
         );
@@ -313,6 +313,7 @@ fn create_vm(context: &Context<'_>, plan: &mut PlanBuilder, pool: &Pool, identit
     if kept_address::recorded_change(desired, context.previous, context.now).is_none() {
         manifests::allow_bridged_migration(&mut vm, desired, &pool);
     }
+    manifests::avoid_rebalancing(&mut vm, desired, &pool);
     nics::add_nics(&mut vm, desired, &identity.nics);
     spread::confine_vm(&mut vm, identity.domain.as_deref());
     let vm = priority::protect(vm, &context.observed.infra, &pool);

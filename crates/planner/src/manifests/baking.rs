@@ -69,7 +69,8 @@ pub(crate) fn builder(
             "stringData": { USER_DATA_KEY: user_data.expose() },
         }),
     };
-    let template = json!({ "metadata": { "labels": labels }, "spec": vmi_spec(settings, &status.name, tolerations) });
+    let mut template = json!({ "metadata": { "labels": labels }, "spec": vmi_spec(settings, &status.name, tolerations) });
+    settings.helper_pods.apply_to_vmi(&mut template);
     // A second boot would find a half-made disk.
     let spec = json!({ "runStrategy": "Once", "template": template });
     Ok([secret, object(Kind::VirtualMachine, &metadata, &spec)])

@@ -30,6 +30,14 @@ pub(crate) fn allow_bridged_migration(vm: &mut Object, desired: &Desired, pool: 
     }
 }
 
+/// Asks deschedulers to pick another Pod than that of a VM which would not move.
+pub(crate) fn avoid_rebalancing(vm: &mut Object, desired: &Desired, pool: &Pool) {
+    if !can_migrate(desired, pool) {
+        let annotations = &mut vm.body["spec"]["template"]["metadata"]["annotations"];
+        annotations["descheduler.alpha.kubernetes.io/prefer-no-eviction"] = json!("true");
+    }
+}
+
 /// Returns the migration name for a launcher Pod. It is deterministic, so each Pod gets one attempt
 /// even across operator restarts.
 pub fn migration_name(machine: &str, pod_uid: &str) -> String {

@@ -12,6 +12,7 @@ use crate::model::digest::{RENDER, digest};
 use crate::model::load_balancers::fixed_address;
 use crate::model::load_balancers::guest_service::{GuestService, ServiceStatus};
 use crate::model::observed::{Observed, Service};
+use crate::model::site::load_balancing::REQUESTED_ADDRESS;
 
 /// Ends the digest of a mirror that is marked as having a fixed address.
 const FIXED: &str = "-fixed";
@@ -86,6 +87,7 @@ pub(crate) fn admit<'a>(desired: &Desired, observed: &'a Observed) -> Vec<Admiss
             }
             let excess = limits
                 .excess(service, held, ports)
+                .or_else(|| host_port_conflict(observed, &manifest))
                 .filter(|_| !is_unchanged);
             if let Some(excess) = excess {
                 kept = live.map(|(name, _)| name);
@@ -107,6 +109,13 @@ pub(crate) fn admit<'a>(desired: &Desired, observed: &'a Observed) -> Vec<Admiss
     services.into_iter().flatten().filter_map(admit).collect()
 }
 
+fn host_port_conflict(observed: &Observed, mirror: &Object) -> Option<String> {
+    let live = observed.services.get(&mirror.name);
+    let held = live.map_or(&[][..], |live| &live.exposed_ports);
+    let conflict = observed.infra.load_balancing.conflict(&mirror.body, held)?;
+    Some(format!("{conflict}: give this Service another port"))
+}
+
 fn mirror_name(desired: &Desired, service: &GuestService) -> String {
     format!("{}-lb-{}", desired.identity.name, service.id.digest())
 }
@@ -116,7 +125,7 @@ fn mark_fixed(mirror: &mut Object, address: &str) {
     metadata["labels"][labels::FIXED_ADDRESS] = json!("true");
     let annotations = &mut metadata["annotations"];
     // kube-vip copies `loadBalancerIP` here once, and ignores later changes of that field.
-    annotations["kube-vip.io/loadbalancerIPs"] = json!(address);
+    annotations[REQUESTED_ADDRESS] = json!(address);
     let digest = annotations[RENDER].as_str().unwrap_or_default();
     annotations[RENDER] = json!(format!("{digest}{FIXED}"));
 }
@@ -228,6 +237,16 @@ pub(crate) fn is_applied(manifest: &Object, live: &Service) -> bool {
     manifest.body["metadata"]["annotations"][RENDER].as_str() == live.render.as_deref()
 }
 
+fn pending(observed: &Observed, mirror: &str) -> String {
+    let hint = if observed.infra.load_balancing.only_on_request {
+        ". Only Services that ask for one have one here: set spec.loadBalancerIP, and \
+         spec.loadBalancers.fixedAddresses of the GuestCluster"
+    } else {
+        ""
+    };
+    format!("Waiting for the infrastructure Service {mirror} to get an address{hint}")
+}
+
 impl Admission<'_> {
     /// Returns the status that the guest Service must have, and its reason.
     pub(crate) fn status(&self, observed: &Observed) -> (Reason, ServiceStatus) {
@@ -260,10 +279,9 @@ impl Admission<'_> {
                             "Waiting for the infrastructure Service {name} to get spec.loadBalancerIP, which must be free"
                         ),
                     ),
-                    None if addresses.is_empty() => (
-                        Reason::LoadBalancerPending,
-                        format!("Waiting for the infrastructure Service {name} to get an address"),
-                    ),
+                    None if addresses.is_empty() => {
+                        (Reason::LoadBalancerPending, pending(observed, name))
+                    }
                     None => (
                         Reason::Available,
                         format!("Mirrored to the infrastructure Service {name}"),

@@ -9,6 +9,7 @@ use super::{cluster_labels, launcher_selector, machine_labels, metadata, object,
 use crate::model::action::{Kind, Object};
 use crate::model::desired::{Desired, Pool};
 use crate::model::digest::{RENDER, digest};
+use crate::model::site::load_balancing::request_early_address;
 
 pub(crate) const API_PORT: u16 = 6443;
 pub(crate) const ETCD_CLIENT_PORT: u16 = 2379;
@@ -24,6 +25,14 @@ pub fn endpoint_service(desired: &Desired) -> Object {
     annotations[RENDER] = json!(endpoint_digest(desired));
     metadata["annotations"] = annotations;
     object(Kind::Service, &metadata, &endpoint_spec(desired))
+}
+
+/// Renders the endpoint Service for a write. What this adds is outside the digest, so its absence
+/// causes no write and is no drift.
+pub(crate) fn applied_endpoint(desired: &Desired) -> Object {
+    let mut service = endpoint_service(desired);
+    request_early_address(&mut service.body);
+    service
 }
 
 /// Requests IPv4 for a Service that does not exist yet. It would otherwise get the infrastructure's

@@ -51,6 +51,7 @@ impl Parts<'_> {
             Kind::Deployment => {
                 let renew_at = observed.secrets.get(name)?.renew_at.unwrap_or_default();
                 let mut spec = self.deployment(&identity.name, &renew_at.to_string());
+                desired.settings.helper_pods.apply(&mut spec["template"]);
                 if let Some(ids) = observed.infra.pod_ids {
                     ids.apply(&mut spec["template"]["spec"]);
                 }

@@ -27,6 +27,7 @@ use super::cidr::Cidr;
 use super::default_images::DefaultImages;
 use super::gateway::Gateway;
 use super::load_balancers::limits::Limits;
+use super::site::helper_pods::HelperPods;
 use super::volumes::CsiSettings;
 
 pub use in_force::{Source, put_in_force};
@@ -71,6 +72,8 @@ pub struct Settings {
     pub autoscaler: Images,
     /// How node images are baked.
     pub node_images: Arc<BakeSettings>,
+    /// What the Pods beside the VMs need at this site.
+    pub helper_pods: Arc<HelperPods>,
 }
 
 impl Settings {

@@ -10,6 +10,7 @@ mod network_policy;
 mod storage;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::restore::RestoreStatus;
@@ -33,6 +34,8 @@ use super::n_plus_one::{Feasibility, FleetView};
 use super::networks::{Networks, NicRecord};
 use super::pod_ids::PodIds;
 use super::restore::SnapshotServer;
+use super::site::eviction::EvictionRules;
+use super::site::load_balancing::LoadBalancing;
 use super::turn::Turn;
 use super::volumes::CsiState;
 
@@ -307,6 +310,10 @@ pub struct Infra {
     pub drains: BTreeMap<String, Feasibility>,
     /// Hosts that run or ran a machine of this cluster, and whose drain is now forced.
     pub forced: BTreeSet<String>,
+    /// What evictions and taints mean.
+    pub evictions: EvictionRules,
+    /// How LoadBalancer Services get their addresses.
+    pub load_balancing: Arc<LoadBalancing>,
 }
 
 /// The object metadata that the planner uses.
@@ -403,6 +410,8 @@ pub struct Service {
     pub node_port: Option<u16>,
     /// Load balancer IPs and hostnames, in status order.
     pub load_balancer: Vec<String>,
+    /// Protocols and ports on the load balancer.
+    pub exposed_ports: Vec<(String, u16)>,
     /// Protocols and target ports, if it mirrors a guest Service.
     pub mirrored_ports: Option<Vec<(String, u16)>>,
     /// Digest of the last applied manifest.

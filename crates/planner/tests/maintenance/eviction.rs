@@ -142,8 +142,8 @@ fn cancelled_maintenance_restores_service() {
 fn eviction_waits_for_quorum_with_cancel_hint(#[case] age: i64, #[case] reason: Reason) {
     let world = settled(3, 0);
     let (mut observed, name) = (world.observe(), "prod-cp-1");
+    guestcluster_testkit::build::evict(&mut observed, name);
     let vmi = observed.instances.get_mut(name).unwrap();
-    vmi.evicted_from = host_of(&world, name);
     vmi.evicted_since = Some(world.now() - SignedDuration::from_secs(age));
     let Probe::Known(etcd) = &mut observed.etcd else {
         panic!("{:?}", observed.etcd);
@@ -211,8 +211,7 @@ fn cancelled_eviction_restores_service() {
 fn stuck_eviction_reports_cancel_hint(#[case] age: i64, #[case] reason: Reason) {
     let world = settled(1, 1);
     let (mut observed, name) = (world.observe(), "prod-general-1");
-    let host = host_of(&world, name).unwrap();
-    observed.instances.get_mut(name).unwrap().evicted_from = Some(host);
+    guestcluster_testkit::build::evict(&mut observed, name);
     let Probe::Known(guest) = &mut observed.guest else {
         panic!("{:?}", observed.guest);
     };

@@ -152,8 +152,7 @@ impl Snapshot {
     }
 
     fn evict(&mut self, name: &str) {
-        let vmi = self.vmi(name);
-        vmi.evicted_from.clone_from(&vmi.host);
+        guestcluster_testkit::build::evict(&mut self.observed, name);
     }
 
     fn drain(&mut self, name: &str) {

@@ -51,7 +51,7 @@ fn reports_missing_storage_class() {
 fn rejects_missing_or_old_kubevirt() {
     let world = with_infra(|world| world.infra_mut().kubevirt = None);
     assert_plan!("kubevirt_missing", world);
-    let world = with_infra(|world| world.infra_mut().kubevirt = Some("v1.6.2".to_owned()));
+    let world = with_infra(|world| world.infra_mut().kubevirt = Some("v1.5.2".to_owned()));
     assert_plan!("kubevirt_too_old", world);
 }
 

@@ -150,15 +150,15 @@ fn evicts_one_of_five_despite_dead_host() {
     assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
     let mut world = world.single_step();
     let host = |world: &World, machine| world.observe().instances[machine].host.clone().unwrap();
-    let (dead, drained) = (host(&world, "prod-cp-5"), host(&world, "prod-cp-1"));
+    let dead = host(&world, "prod-cp-5");
     world.transition(&Transition::HostFails(dead));
     world.transition(&RECONCILE);
     world.transition(&Transition::UnhealthyTimeout);
     world.transition(&RECONCILE);
     let mut observed = world.observe();
     let vmi = observed.instances.get_mut("prod-cp-1").unwrap();
-    vmi.evicted_from = Some(drained);
     vmi.evicted_since = Some(world.now());
+    guestcluster_testkit::build::evict(&mut observed, "prod-cp-1");
     let (plan, _) = world.dry_run_with(&observed);
     let removes = |blocker: &&Blocker| blocker.message.starts_with("Evicting prod-cp-1");
     let reported = plan.holds.iter().find(removes).unwrap();

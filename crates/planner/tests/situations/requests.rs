@@ -139,8 +139,7 @@ fn cancelling_during_an_eviction_removes_no_other_machine(
     let parallel = serde_json::json!({ "maxUnavailable": 2 });
     world.edit(|guest| guest.spec.workers[0].rollout = serde_json::from_value(parallel).unwrap());
     let mut observed = world.observe();
-    let vmi = observed.instances.get_mut(evicted).unwrap();
-    vmi.evicted_from.clone_from(&vmi.host);
+    guestcluster_testkit::build::evict(&mut observed, evicted);
     let departures = world.dry_run_with(&observed).0.departures.unwrap();
     assert!(
         departures.keys().all(|name| name == "prod-general-3"),

@@ -82,6 +82,8 @@ operations! {
     Hang: [Step::Freeze(usize::MAX)], undo [];
     /// The host of most machines is drained.
     Drain: [Step::StartMaintenance(0, 1)], undo [Step::EndMaintenance(0)];
+    /// A platform empties that host with a taint.
+    DrainTaint: [Step::TaintHost(0, true)], undo [Step::TaintHost(0, false)];
     /// The kubeconfigs are revoked.
     Revoke: [Step::Revoke], undo [];
     /// A group of the backup loses its role.
@@ -136,6 +138,7 @@ impl Operation {
                 | Self::Addons
                 | Self::Expose
                 | Self::Drain
+                | Self::DrainTaint
                 | Self::CloseWindow
                 | Self::RefusedRestore
                 | Self::ReplaceCa

@@ -189,7 +189,13 @@ impl World {
             )
                 .hash(hasher);
         }
-        (&self.hosts_down, &self.draining, &self.frozen).hash(hasher);
+        (
+            &self.hosts_down,
+            &self.draining,
+            &self.drain_taints,
+            &self.frozen,
+        )
+            .hash(hasher);
         self.maintenances.hash(hasher);
         self.images.hash(hasher);
     }

@@ -358,7 +358,9 @@ impl World {
             {
                 return false;
             }
-            let unavailable = self.hosts_down.contains(&host.name) || self.is_cordoned(&host.name);
+            let unavailable = self.hosts_down.contains(&host.name)
+                || self.is_cordoned(&host.name)
+                || self.has_drain_taint(&host.name);
             !unavailable && !taken(&host.name) && self.has_devices(host, name)
         };
         let hosts = self.infra.hosts.iter().filter(fits);

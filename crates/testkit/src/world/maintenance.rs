@@ -1,7 +1,8 @@
-//! Simulates HostMaintenance.
+//! Simulates HostMaintenance, and the other ways to move VMs off a host.
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_planner::observed::Infra;
+use guestcluster_planner::site::{DRAIN_TAINT, Taint};
 
 use super::World;
 
@@ -18,6 +19,33 @@ impl World {
         self.maintenances.insert(host.to_owned(), None);
     }
 
+    /// Gives the host KubeVirt's drain taint, or removes it.
+    pub fn taint_host(&mut self, host: &str, is_on: bool) {
+        self.record(format!("{host} has the drain taint: {is_on}"));
+        if is_on || self.has_drain_taint(host) {
+            self.drain_taints.insert(host.to_owned(), is_on);
+        }
+    }
+
+    /// Evicts a launcher Pod without a cordon, as a descheduler or an update of KubeVirt does.
+    pub fn evict_launcher(&mut self, machine: &str, is_outdated: bool) {
+        self.record(format!("the launcher of {machine} is evicted"));
+        if let Some(vmi) = self
+            .objects
+            .vmis
+            .get_mut(machine)
+            .filter(|vmi| vmi.phase == "Running")
+        {
+            vmi.evicted_from.clone_from(&vmi.host);
+            vmi.evicted_since.get_or_insert(self.now);
+            vmi.has_outdated_launcher = is_outdated;
+        }
+    }
+
+    pub(super) fn has_drain_taint(&self, host: &str) -> bool {
+        self.drain_taints.get(host) == Some(&true)
+    }
+
     /// Clears KubeVirt's eviction mark, as a user would.
     pub fn cancel_eviction(&mut self, machine: &str) {
         self.record(format!("the eviction of {machine} is cancelled"));
@@ -31,13 +59,26 @@ impl World {
         self.draining.contains(host) || matches!(self.maintenances.get(host), Some(Some(_)))
     }
 
-    /// Includes ended maintenances: delete preconditions cover only the VMI, so the operator may
+    /// Includes drain taints, and ended maintenances: delete preconditions cover only the VMI, so the operator may
     /// act on a maintenance that has just ended.
     pub(super) fn had_maintenance(&self, host: Option<&String>) -> bool {
-        host.is_some_and(|host| self.maintenances.contains_key(host))
+        host.is_some_and(|host| {
+            self.maintenances.contains_key(host) || self.drain_taints.contains_key(host)
+        })
     }
 
     pub(super) fn observe_maintenances(&self, infra: &mut Infra) {
+        for host in infra
+            .hosts
+            .iter_mut()
+            .filter(|host| self.has_drain_taint(&host.name))
+        {
+            host.taints.push(Taint {
+                key: DRAIN_TAINT.to_owned(),
+                value: "draining".to_owned(),
+                effect: "NoSchedule".to_owned(),
+            });
+        }
         let all = self.maintenances.iter();
         infra.emptied = all
             .filter_map(|(host, policy)| Some((host.clone(), (*policy)?)))

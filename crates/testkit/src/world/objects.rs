@@ -11,6 +11,7 @@ use guestcluster_planner::observed::{
     Disk, Meta, MigrationPolicy, NetworkPolicy, Secret, Service, Slice, Vm, Vmi,
 };
 use guestcluster_planner::render;
+use guestcluster_planner::site::exposed_ports;
 use guestcluster_planner::turns::Turn;
 use guestcluster_planner::volumes::{CsiObject, CsiState};
 use serde_json::Value;
@@ -284,6 +285,7 @@ impl World {
             cluster_ip: text(&body["spec"]["clusterIP"])
                 .or_else(|| Some(format!("10.98.0.{}", self.next_id()))),
             mirrored_ports: mirrored_ports(body),
+            exposed_ports: exposed_ports(&body["spec"]).collect(),
             render: digest(body),
             selected: selects_machine(body).then(Vec::new),
             ..Service::default()
@@ -311,6 +313,7 @@ impl World {
             && object.kind == Kind::Service
         {
             service.mirrored_ports = mirrored_ports(&object.body);
+            service.exposed_ports = exposed_ports(&object.body["spec"]).collect();
             service.render = digest(&object.body);
             if selects_machine(&object.body) {
                 service.selected.get_or_insert_default();

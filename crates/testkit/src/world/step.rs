@@ -73,6 +73,10 @@ pub enum Step {
     Rotate(Option<RotationStep>),
     /// A user drains the n-th host.
     Drain(usize),
+    /// A platform gives the n-th host KubeVirt's drain taint, or removes it.
+    TaintHost(usize, bool),
+    /// A descheduler evicts the n-th running machine.
+    Rebalance(usize),
     /// A user uncordons the n-th host.
     Uncordon(usize),
     /// A HostMaintenance starts on the n-th host. Policy 0 is Enforce, 1 Warn and 2 Ignore.
@@ -143,7 +147,7 @@ macro_rules! names {
 }
 
 names! {
-    Switch
+    Switch TaintHost Rebalance
     Replace Restart CloseWindow
     Reconcile Advance PowerCycle KillHost ReviveHost DisconnectGuest ReconnectGuest Stop Start
     DeleteVm AddWorker Scale RemoveWorker Upgrade Rename Hibernate Revoke BindGroup Rotate Drain Uncordon

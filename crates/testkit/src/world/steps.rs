@@ -33,6 +33,16 @@ impl World {
             | Step::EndMaintenance(_) => {
                 self.change_host(step);
             }
+            Step::TaintHost(number, is_on) => {
+                if let Some(host) = nth(self.infra.hosts.iter().map(|host| &host.name), number) {
+                    self.taint_host(&host, is_on);
+                }
+            }
+            Step::Rebalance(number) => {
+                if let Some(name) = nth(self.objects.vmis.keys(), number) {
+                    self.evict_launcher(&name, false);
+                }
+            }
             Step::DisconnectGuest => self.set(Fault::GuestUnreachable, true),
             Step::ReconnectGuest => self.set(Fault::GuestUnreachable, false),
             Step::Stop(number) => self.strategy(number, "Halted"),
@@ -195,6 +205,9 @@ impl World {
         self.faults.clear();
         self.frozen.clear();
         self.draining.clear();
+        self.drain_taints
+            .values_mut()
+            .for_each(|is_on| *is_on = false);
         self.maintenances
             .values_mut()
             .for_each(|policy| *policy = None);

@@ -17,6 +17,10 @@ denied PATCH namespaces/default/secrets/foreign | metadata: {labels: {guestclust
 denied DELETE namespaces/default/secrets/foreign | dryRun: [All]
 ok DELETE namespaces/default/secrets/managed | dryRun: [All]
 denied PATCH namespaces/default/services/foreign | metadata: {labels: {cluster.x-k8s.io/cluster-name: a}}
+ok PATCH namespaces/tenant-a/persistentvolumeclaims/owned | metadata: {ownerReferences: null}
+ok PATCH namespaces/tenant-a/configmaps/owned | metadata: {ownerReferences: null}
+denied DELETE namespaces/tenant-a/persistentvolumeclaims/owned | dryRun: [All]
+denied DELETE namespaces/tenant-a/configmaps/owned | dryRun: [All]
 ok PATCH nodes/host | spec: {unschedulable: true}, metadata: {annotations: {guestcluster.dev/cordoned-by: a}}
 ok PATCH nodes/cordoned | spec: {unschedulable: null}, metadata: {annotations: {guestcluster.dev/cordoned-by: null}}
 denied PATCH nodes/host | metadata: {labels: {a: b}}
@@ -50,6 +54,8 @@ async fn confines_operator_writes() {
 namespaces/default/secrets | metadata: {name: foreign}
 namespaces/default/secrets | metadata: {name: managed, labels: {guestcluster.dev/cluster-uid: u}}
 namespaces/default/services | metadata: {name: foreign}, spec: {ports: [{port: 80}]}
+namespaces/tenant-a/configmaps | metadata: {name: owned, ownerReferences: [{apiVersion: v1, kind: Secret, name: a, uid: u}]}
+namespaces/tenant-a/persistentvolumeclaims | metadata: {name: owned, ownerReferences: [{apiVersion: v1, kind: Secret, name: a, uid: u}]}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 nodes | metadata: {name: host}
 nodes | metadata: {name: cordoned, annotations: {a: b, guestcluster.dev/cordoned-by: a}}, spec: {unschedulable: true, taints: [{key: a, effect: NoSchedule}]}",
     ) {

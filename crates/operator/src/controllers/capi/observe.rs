@@ -26,6 +26,7 @@ use super::infra_cluster::InfraCluster;
 use super::state::ClusterState;
 use super::{Context, PROBE_TTL};
 use crate::cache::capi_stores::{cluster_of, of_cluster, owner};
+use crate::cache::{drains, load_balancing};
 use crate::guest::api::{Connection, EVICTION_RETRY, GuestApi, NodeFilter};
 
 /// Present on hosts that can run VMs. KubeVirt sets it to `false` while a host is down.
@@ -110,6 +111,7 @@ impl Context {
         // Nodes of external clusters are not watched.
         if location.is_none() {
             observed.zones = self.zones();
+            observed.load_balancing = load_balancing::of_site(&self.site.stores, &self.site.limits);
         }
     }
 
@@ -167,6 +169,11 @@ impl Context {
         let key = NamespacedName::new(machine.vm_namespace(), machine.name());
         machine.vm = infra_cluster.vms.get(&key).map(|vm| (*vm).clone());
         machine.instance = infra_cluster.vmis.get(&key).map(|vmi| (*vmi).clone());
+        let local = machine
+            .instance
+            .as_ref()
+            .filter(|_| machine.place == Infra::Here);
+        machine.eviction = local.and_then(|vmi| drains::eviction(&self.site.stores, vmi));
         machine.launcher = cached.launcher(&key);
         machine.user_data = cached.user_data(infra_cluster, &machine);
         machine

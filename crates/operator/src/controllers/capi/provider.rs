@@ -41,6 +41,8 @@ pub struct ProviderConfig {
     pub priority_classes: Store<PartialObjectMeta<PriorityClass>>,
     /// Hosts.
     pub hosts: Store<HostNode>,
+    /// The rest of the management cluster.
+    pub site: super::Site,
     /// HostMaintenances.
     pub maintenances: Store<HostMaintenance>,
     /// Shares the provider's machines with the other controllers.
@@ -109,6 +111,7 @@ pub async fn serve(config: ProviderConfig, health: &Health, shutdown: &Shutdown)
         local: Arc::new(local),
         external: ExternalClusters::new(config.secrets.clone(), writer.clone(), queues.clone()),
         hosts: config.hosts,
+        site: config.site,
         priority_classes: config.priority_classes,
         maintenances: config.maintenances,
         analyzer: config.forecast,

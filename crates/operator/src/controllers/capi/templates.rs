@@ -201,6 +201,7 @@ mod tests {
         let writer = Writer::new("test", Duration::from_secs(1));
         ProviderConfig {
             client: client.clone(),
+            site: crate::controllers::capi::Site::default(),
             hosts: Watch::new(Api::all(client.clone())).split().0,
             maintenances: Watch::new(Api::all(client.clone())).split().0,
             priority_classes: Watch::new(Api::all(client.clone())).split().0,

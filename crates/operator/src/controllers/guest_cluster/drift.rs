@@ -9,8 +9,9 @@ use std::time::Duration;
 use guestcluster_api::names;
 use guestcluster_pki::KubeconfigFacts;
 use guestcluster_planner::Observed;
-use guestcluster_planner::drift::{Finding, Managed, State, compare, managed};
+use guestcluster_planner::drift::{Finding, Managed, State, compare, is_tolerated, managed};
 use guestcluster_shell::clock::{Instant, monotonic};
+use kube::api::Patch;
 use serde_json::json;
 use tracing::debug;
 
@@ -62,7 +63,10 @@ impl Reader<'_> {
             let is_reachable = !object.is_in_guest() || state.probes.guest.failures == 0;
             let mut due = false;
             if is_stale && is_reachable && monotonic() < started + BUDGET {
-                let result = self.read_drift(observed, &object).await;
+                check.is_tried &= check.inputs == inputs;
+                let result = self
+                    .read_drift(observed, &object, &mut check.is_tried)
+                    .await;
                 let result =
                     result.inspect_err(|error| debug!(%error, ?object, "cannot check for drift"));
                 check.inputs = inputs;
@@ -81,7 +85,12 @@ impl Reader<'_> {
         findings
     }
 
-    async fn read_drift(self, observed: &Observed, object: &Managed) -> Result<State, Error> {
+    async fn read_drift(
+        self,
+        observed: &Observed,
+        object: &Managed,
+        is_tried: &mut bool,
+    ) -> Result<State, Error> {
         if *object == Managed::Kubeconfig {
             return self.kubeconfig_drift(observed).await;
         }
@@ -97,7 +106,22 @@ impl Reader<'_> {
         let live = calls
             .with_timeout(format!("get {name}"), api.get_opt(&name))
             .await?;
-        Ok(compare(&manifest, live.map(|live| json!(live)).as_ref()))
+        let live = live.map(|live| json!(live));
+        let state = compare(&manifest, live.as_ref());
+        // A webhook would undo every repair, and only the API server can tell its work from an edit.
+        if let Some(live) = live.filter(|_| !*is_tried && state.has_drifted())
+            && let Some(repair) = object.repair(self.scope.desired, observed)
+        {
+            let (params, patch) = (calls.apply_params().dry_run(), Patch::Apply(&repair));
+            let admitted = calls
+                .with_timeout(format!("try {name}"), api.patch(&name, &params, &patch))
+                .await;
+            *is_tried = admitted.is_ok();
+            if admitted.is_ok_and(|admitted| is_tolerated(&manifest, &json!(admitted), &live)) {
+                return Ok(State::Matches);
+            }
+        }
+        Ok(state)
     }
 
     async fn kubeconfig_drift(self, observed: &Observed) -> Result<State, Error> {

@@ -7,6 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use guestcluster_api::GuestClusterStatus;
+use guestcluster_api::labels::Role;
+use guestcluster_api::names::CONTROL_PLANE_POOL;
 use guestcluster_planner::hibernation::is_dormant;
 use guestcluster_planner::observed::{Observed, Pause, Probe};
 use guestcluster_shell::NamespacedName;
@@ -53,6 +55,7 @@ struct Report {
     nodes: Vec<NotReadyNode>,
     /// Each paused VM by name, with the event that names its volume.
     paused: Vec<(String, Pause, String)>,
+    stopped: Vec<(String, Role)>,
 }
 
 /// The latest report of each guest. Clones share them.
@@ -75,6 +78,7 @@ impl Reports {
             nodes: nodes::not_ready(run.observed, run.status)
                 .map(|name| NotReadyNode::new(stores, run.observed, key, name))
                 .collect(),
+            stopped: stopped(run.observed),
             paused: (run.observed.instances.iter())
                 .filter_map(|(name, vmi)| {
                     Some((
@@ -115,6 +119,12 @@ impl Reports {
             }
             for node in &report.nodes {
                 node.gauge(sink, key);
+            }
+            for (machine, role) in &report.stopped {
+                let (cluster, role) = (("cluster", &*key.name), ("role", role.as_str()));
+                let labels = [namespace, cluster, ("machine", machine), role];
+                let help = "A machine whose VM a user or the platform has halted";
+                sink.gauge("machine_stopped", help, &labels, 1.0);
             }
             for (machine, pause, warning) in &report.paused {
                 let cause = if *pause == Pause::User {
@@ -158,6 +168,20 @@ fn api_up(observed: &Observed, status: &GuestClusterStatus) -> Option<bool> {
     }
 }
 
+/// Returns the halted VMs, except those that a hibernation or a restore has halted.
+fn stopped(observed: &Observed) -> Vec<(String, Role)> {
+    let halted = observed.vms.iter().filter(|(_, vm)| {
+        vm.run_strategy.as_deref() == Some("Halted")
+            && !(vm.hibernated_at.is_some() || vm.halted_by_restore || vm.meta.deleting)
+    });
+    halted
+        .map(|(name, vm)| match vm.meta.pool.as_deref() {
+            Some(CONTROL_PLANE_POOL) => (name.clone(), Role::ControlPlane),
+            _ => (name.clone(), Role::Worker),
+        })
+        .collect()
+}
+
 fn has_ignored_vm(observed: &Observed, now: Timestamp) -> bool {
     let is_old = |created| now.duration_since(created) > VM_STATUS_TIMEOUT;
     observed
@@ -173,6 +197,22 @@ mod tests {
     use guestcluster_shell::metrics::Metrics;
 
     use super::*;
+
+    #[test]
+    fn only_a_foreign_halt_counts_as_stopped() {
+        let mut observed = Observed::default();
+        for name in ["platform", "hibernation", "restore", "running"] {
+            let vm = observed.vms.entry(name.to_owned()).or_default();
+            vm.meta.pool = Some(CONTROL_PLANE_POOL.to_owned());
+            vm.run_strategy = (name != "running").then(|| "Halted".to_owned());
+            vm.hibernated_at = (name == "hibernation").then_some(Timestamp::UNIX_EPOCH);
+            vm.halted_by_restore = name == "restore";
+        }
+        assert_eq!(
+            stopped(&observed),
+            [("platform".to_owned(), Role::ControlPlane)]
+        );
+    }
 
     #[test]
     fn measures_the_api_once_it_has_been_up() {
@@ -223,6 +263,7 @@ mod tests {
             api_up: Some(true),
             outage: None,
             nodes: Vec::new(),
+            stopped: Vec::new(),
             paused: Vec::new(),
         };
         lock(&reports.0).insert(key.clone(), report);

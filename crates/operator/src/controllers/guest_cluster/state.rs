@@ -98,6 +98,8 @@ pub struct DriftCheck {
     pub expires: Option<Instant>,
     /// When a repair was last allowed.
     pub repaired: Option<Instant>,
+    /// A dry run has shown what a repair would make of these inputs.
+    pub is_tried: bool,
 }
 
 /// Errors that no watched object carries.

@@ -20,6 +20,28 @@ pub fn compare(manifest: &Value, live: Option<&Value>) -> State {
     difference("", manifest, live).map_or(State::Matches, State::Altered)
 }
 
+/// Returns whether a difference is a webhook's doing, and leaves alone who can reach or do what.
+/// `admitted` is the result of applying `manifest` in a dry run.
+pub fn is_tolerated(manifest: &Value, admitted: &Value, live: &Value) -> bool {
+    const GUARDED: [&str; 5] = [
+        "type",
+        "ports",
+        "loadBalancerSourceRanges",
+        "policyTypes",
+        "allowPostCopy",
+    ];
+    let is_same = |path: &&str| admitted.pointer(path) == live.pointer(path);
+    let is_kept = |name: &&str| {
+        let expected = manifest["spec"].get(name);
+        expected.is_none_or(|expected| difference(name, expected, &live["spec"][name]).is_none())
+    };
+    manifest["spec"].is_object()
+        && ["/spec", "/metadata/labels", "/metadata/annotations"]
+            .iter()
+            .all(is_same)
+        && EXACT.iter().chain(&GUARDED).all(is_kept)
+}
+
 /// Returns the path of the first difference below the field `name`.
 fn difference(name: &str, expected: &Value, live: &Value) -> Option<String> {
     let is_equal = match expected {
@@ -75,6 +97,21 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[rstest]
+    #[case::webhook("image", "theirs", true)]
+    #[case::edit("image", "ours", false)]
+    #[case::wider_access("loadBalancerSourceRanges", "theirs", false)]
+    #[case::other_backends("selector", "theirs", false)]
+    fn tolerates_only_what_admission_repeats(
+        #[case] field: &str,
+        #[case] admitted: &str,
+        #[case] expected: bool,
+    ) {
+        let [manifest, admitted, live] =
+            ["ours", admitted, "theirs"].map(|value| json!({ "spec": { field: value } }));
+        assert_eq!(is_tolerated(&manifest, &admitted, &live), expected);
+    }
 
     #[rstest]
     #[case(json!({ "a": 1, "b": [] }), json!({ "a": 1, "c": 2 }), None)]

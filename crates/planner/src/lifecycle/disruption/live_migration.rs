@@ -8,22 +8,15 @@
 //! 4. While a machine has two launcher Pods, which share its disks, no other machine of the guest
 //!    is disrupted.
 
-use guestcluster_placement::Rollout;
-use k8s_openapi::jiff::SignedDuration;
-
 use super::{Wait, load_balancers, traffic};
 use crate::facts::machines::MachineView;
-use crate::facts::{Context, capacity, kept_address, quota};
+use crate::facts::migration::{self, MIGRATION_TIMEOUT};
+use crate::facts::{Context, kept_address};
 use crate::lifecycle::PlanBuilder;
 use crate::manifests;
 use crate::model::action::{Action, Kind};
-use crate::model::desired::Pool;
-use crate::model::observed::{Launcher, Migratable, Migration, Progress, Vmi};
+use crate::model::observed::{Launcher, Migration, Progress, Vmi};
 use crate::model::time::after;
-
-/// Time after which a migration is abandoned for a restart. KubeVirt's own timeouts are 5 minutes
-/// for an unschedulable target, 15 for a pending one, and by default 150 seconds per GiB.
-pub(crate) const MIGRATION_TIMEOUT: SignedDuration = SignedDuration::from_mins(20);
 
 /// Starts or monitors a migration. `Ok` means that the machine must be restarted instead.
 pub(super) fn step(
@@ -61,32 +54,11 @@ fn start(
             "a live migration that the operator did not start".to_owned(),
         ));
     }
-    // Skip a migration that is certain to time out.
-    let fits_timeout =
-        |pool: &&Pool| manifests::migrates_within(context.desired, pool, MIGRATION_TIMEOUT);
-    let pool = context.desired.pool(&machine.pool).filter(fits_timeout);
-    let Some(pool) = pool.filter(|pool| !pool.has_devices()) else {
+    let Some(pool) = migration::pool_if_possible(context, machine) else {
         return Ok(());
     };
-    let is_migratable =
-        vmi.migratable == Migratable::Yes && vmi.pause.is_none() && !pod.migration_ruled_out;
-    let fit = || capacity::fit_elsewhere(context, machine);
-    let shortfall = quota::migration_shortfall(&context.observed.infra, pool, &machine.name);
-    if !is_migratable || shortfall.is_some() || !matches!(fit(), Some(Rollout::Surge { .. })) {
-        return Ok(());
-    }
-    if vmi.pod_addresses.is_some() {
-        let has_failed =
-            kept_address::recorded_change(context.desired, context.previous, context.now).is_some();
-        if has_failed || !context.desired.settings.infra_keeps_vm_addresses {
-            return Ok(());
-        }
-        if kept_address::at_boot(machine).is_none() {
-            // Without a record, a lost address would go unnoticed.
-            let is_due =
-                kept_address::missing_record(machine).is_some() && machine.user_data.is_some();
-            return if is_due { Err(Wait::Acting) } else { Ok(()) };
-        }
+    if vmi.pod_addresses.is_some() && kept_address::at_boot(machine).is_none() {
+        return Err(Wait::Acting);
     }
     load_balancers::withdraw(context, plan, machine)?;
     traffic::withdraw(context, plan, machine)?;

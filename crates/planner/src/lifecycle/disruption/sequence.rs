@@ -12,6 +12,7 @@ use crate::facts::{Context, eviction, quorum};
 use crate::lifecycle::{PlanBuilder, kubeadm};
 use crate::model::action::{Action, Kind};
 use crate::model::disruption::DisruptionReason;
+use crate::model::site::eviction::Eviction;
 
 /// Time after which an unfinished eviction is reported as stuck.
 const EVICTION_STUCK_AFTER: SignedDuration = SignedDuration::from_mins(10);
@@ -40,7 +41,7 @@ pub(super) fn advance(
     let (mut reported, mut message) = (reason.reason(), reason.message(&machine.name, &cause));
     if let Some(waiting) = &mut waiting {
         if is_stuck(context, disruption) {
-            waiting.push_str(&cancel_hint(machine));
+            waiting.push_str(&cancel_hint(context, machine));
             reported = Reason::EvictionStuck;
         }
         message = format!("{message}: {waiting}");
@@ -61,6 +62,8 @@ pub(super) fn advance(
 fn is_stuck(context: &Context<'_>, disruption: Disruption<'_, '_>) -> bool {
     let machine = disruption.machine;
     let marked = machine.instance.and_then(|i| i.evicted_since);
+    // An update may have waited days for the window.
+    let marked = marked.filter(|_| eviction::of(context, machine) != Some(Eviction::Update));
     let drained = machine.node.and_then(|node| node.drained_since);
     let since = [marked, drained].into_iter().flatten().min();
     let is_overdue =
@@ -74,15 +77,14 @@ fn is_stuck(context: &Context<'_>, disruption: Disruption<'_, '_>) -> bool {
 }
 
 /// Explains how to cancel the eviction.
-fn cancel_hint(machine: &MachineView<'_>) -> String {
-    let marked = machine.instance.and_then(|i| i.evicted_from.as_ref());
-    let Some(host) = marked else {
-        return ". Stuck for more than 10 minutes. To cancel, delete the HostMaintenance"
-            .to_owned();
+fn cancel_hint(context: &Context<'_>, machine: &MachineView<'_>) -> String {
+    let host = machine.host().unwrap_or_default();
+    let step = match eviction::of(context, machine) {
+        None => "delete the HostMaintenance".to_owned(),
+        Some(Eviction::DrainTaint) => format!("remove KubeVirt's drain taint from {host}"),
+        Some(_) => format!("run `kubectl guestcluster undrain {host}`"),
     };
-    format!(
-        ". Stuck for more than 10 minutes. To cancel, run `kubectl guestcluster undrain {host}`"
-    )
+    format!(". Stuck for more than 10 minutes. To cancel, {step}")
 }
 
 fn run_steps(

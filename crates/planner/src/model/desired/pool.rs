@@ -51,6 +51,8 @@ pub struct Pool {
     pub max_unavailable: u32,
     /// Drain timeout. `None` waits for PodDisruptionBudgets indefinitely.
     pub drain_timeout: Option<SignedDuration>,
+    /// KubeVirt's `additionalGuestMemoryOverheadRatio`.
+    pub overhead_ratio: Option<Quantity>,
 }
 
 /// `spec.node` and a pool's own settings. They are merged on demand, because `spec.node` can be
@@ -74,6 +76,7 @@ impl Pool {
         let machine = &self.machine;
         let launcher = Launcher {
             overcommitted_cpu: self.overcommitted_cpu(),
+            overhead_ratio: self.overhead_ratio,
             isolate_emulator_thread: machine.isolate_emulator_thread,
             hugepages: machine.hugepages.clone(),
             devices: device_counts(&self.devices).collect(),
@@ -143,6 +146,7 @@ pub(super) fn pools(
         node_taints: Vec::new(),
         max_per_host: None,
         max_surge: 1,
+        overhead_ratio: None,
         max_unavailable: 0,
         drain_timeout: drain_timeout(control_plane.drain_timeout_seconds),
     }];
@@ -163,6 +167,7 @@ fn worker_pool(
     check_labels_and_taints(&path, worker, errors);
     Pool {
         name: worker.name.clone(),
+        overhead_ratio: None,
         role: Role::Worker,
         replicas,
         has_own_size: replicas == autoscaling::replicas(worker, None),

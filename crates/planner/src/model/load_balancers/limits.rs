@@ -20,6 +20,10 @@ pub struct Limits {
     pub annotations: Vec<String>,
     /// Mirrors never have the traffic policy `Local`, which some load balancers cannot serve.
     pub force_cluster_traffic_policy: bool,
+    /// Whether the default class uses the hosts' own addresses. `None` leaves that to detection.
+    pub on_hosts: Option<bool>,
+    /// Further ports that no load balancer may take on those addresses.
+    pub reserved_host_ports: Vec<u16>,
 }
 
 impl Default for Limits {
@@ -29,6 +33,8 @@ impl Default for Limits {
             max_ports_per_guest: 50,
             annotations: Vec::new(),
             force_cluster_traffic_policy: false,
+            on_hosts: None,
+            reserved_host_ports: Vec::new(),
         }
     }
 }

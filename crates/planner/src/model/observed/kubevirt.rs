@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use guestcluster_placement::Toleration;
 use k8s_openapi::jiff::Timestamp;
 
 use super::Meta;
+use crate::model::site::alteration::Guarantees;
 
 /// A VirtualMachine.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -71,6 +73,12 @@ pub struct Vmi {
     pub pause: Option<Pause>,
     /// Set if it is bridged, and relies on the network to keep its address.
     pub pod_addresses: Option<PodAddresses>,
+    /// KubeVirt was updated after it started.
+    pub has_outdated_launcher: bool,
+    /// Its tolerations, which may differ from those that its pool has by now.
+    pub tolerations: Vec<Toleration>,
+    /// What admission has left of its settings.
+    pub guarantees: Guarantees,
 }
 
 /// The addresses of a VMI's launcher Pods, where they are known.

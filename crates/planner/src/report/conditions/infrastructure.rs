@@ -8,12 +8,12 @@ use guestcluster_api::{Reason, names};
 
 use super::{capacity, devices};
 use crate::facts::machines::MachineView;
+use crate::facts::migration::MIGRATION_TIMEOUT;
 use crate::facts::newer_settings;
 use crate::facts::preflight::{host_refusals, preflight_error, preflight_warning};
 use crate::facts::verdict::{Facts, Verdict, blocked_by, no, pluralize, unknown, yes};
 use crate::facts::{endpoint, priority, quota, spread};
 use crate::features::credentials;
-use crate::lifecycle::disruption::MIGRATION_TIMEOUT;
 use crate::manifests;
 use crate::model::action::CaKind;
 use crate::model::desired::Pool;

@@ -105,6 +105,7 @@ pub(super) fn reconciling(facts: &Facts<'_>, ready: &Verdict, stalled: &Verdict)
                 yes(Reason::Provisioning, message)
             }
             None => blocked_by(facts, window::CLOSED)
+                .or_else(|| blocked_by(facts, &[Reason::EvictionDeclined]))
                 .unwrap_or_else(|| no(Reason::Settled, "The cluster matches its spec")),
         };
     }

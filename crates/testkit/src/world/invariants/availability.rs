@@ -114,7 +114,9 @@ impl World {
     pub(in crate::world) fn note_evictions(&mut self) {
         for (name, vmi) in &self.objects.vmis {
             if let Some(host) = &vmi.host
-                && (vmi.evicted_from.is_some() || self.is_cordoned(host))
+                && (vmi.evicted_from.is_some()
+                    || self.is_cordoned(host)
+                    || self.has_drain_taint(host))
             {
                 let evicted = &mut self.invariants.workers.evicted;
                 evicted

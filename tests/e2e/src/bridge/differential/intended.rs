@@ -88,6 +88,11 @@ pub(super) const INTENDED: &[Intended] = &[
     ),
     differs(
         "Service",
+        "metadata.annotations.kube-vip.io/allow-reconcile-without-endpoints",
+        "kube-vip assigns the address before the first machine exists",
+    ),
+    differs(
+        "Service",
         "metadata.labels.guestcluster.dev/namespace",
         "Clusters with the same name cannot share a Service",
     ),

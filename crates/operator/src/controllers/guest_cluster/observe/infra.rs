@@ -16,6 +16,7 @@ use crate::cache::capacity::allocations;
 use crate::cache::host_snapshots::{HostSnapshots, Loan};
 use crate::cache::storage::{quotas, storage};
 use crate::cache::stores::Stores;
+use crate::cache::{drains, load_balancing};
 use crate::controllers::guest_cluster::scope::Scope;
 use crate::infra_api;
 
@@ -71,6 +72,8 @@ pub(super) fn without_hosts(stores: &Stores, settings: &Settings, scope: &Scope<
         emptied: maintenance::draining_hosts(stores.maintenances.all().iter().map(AsRef::as_ref)),
         drains: BTreeMap::new(),
         forced: forced_hosts(stores, scope),
+        evictions: drains::eviction_rules(stores),
+        load_balancing: load_balancing::of_site(stores, &settings.load_balancers),
         ..storage(stores)
     }
 }
