@@ -54,6 +54,9 @@ enum Command {
         /// Operator image for the Pod; default: the one that took the backup.
         #[arg(long)]
         image: Option<String>,
+        /// The chart value helperPods, as JSON; default: that of the operator, if you may read its Deployment.
+        #[arg(long, value_name = "JSON")]
+        helper_pods: Option<guestcluster_planner::site::HelperPods>,
     },
 }
 
@@ -105,6 +108,7 @@ pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<(
             backup: name,
             output,
             image,
+            helper_pods,
         } => {
             let backup = backups
                 .get_opt(name)
@@ -113,7 +117,14 @@ pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<(
             let path = output
                 .clone()
                 .unwrap_or_else(|| format!("{name}.tar.gz.age").into());
-            download::to_file(&client, &backup, image.as_deref(), &path).await?;
+            download::to_file(
+                &client,
+                &backup,
+                image.as_deref(),
+                helper_pods.clone(),
+                &path,
+            )
+            .await?;
             println!("Saved {} and verified its SHA-256", path.display());
         }
     }

@@ -28,6 +28,7 @@ mod reference;
 mod releases;
 mod restore;
 mod rotate;
+mod shape;
 mod signals;
 mod undrain;
 
@@ -58,7 +59,7 @@ enum Command {
     Backup(backup::Options),
     Bundle(bundle::Options),
     Capacity(capacity::Options),
-    Check(check::Options),
+    Check(Box<check::Options>),
     Completion(completion::Options),
     Create(Box<create::Options>),
     Describe(describe::Options),

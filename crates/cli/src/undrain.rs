@@ -60,8 +60,16 @@ pub async fn run(connection: &Connection, Options { host }: &Options) -> Result<
             &kube::api::PostParams::default(),
             body,
         )?;
-        let cancelled = client.request_text(request).await.map_err(server_error);
-        cancelled.with_context(|| format!("cannot cancel the eviction of {namespace}/{name}"))?;
+        let cancelled = client.request_text(request).await;
+        if matches!(&cancelled, Err(kube::Error::Api(status)) if status.code == 404) {
+            println!(
+                "{namespace}/{name} is gone, or KubeVirt is older than v1.7 and keeps its eviction mark"
+            );
+            continue;
+        }
+        cancelled
+            .map_err(server_error)
+            .with_context(|| format!("cannot cancel the eviction of {namespace}/{name}"))?;
         println!("Cancelled the eviction of {namespace}/{name}");
     }
     Ok(())

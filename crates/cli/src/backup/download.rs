@@ -10,6 +10,7 @@ use guestcluster_backup::Hashed;
 use guestcluster_planner::backup::pod::{DOWNLOAD_PORT, Pods};
 use guestcluster_planner::backup::{blocked, outcome};
 use guestcluster_planner::pod_ids::PodIds;
+use guestcluster_planner::site::HelperPods;
 use http_body_util::BodyExt;
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kube::api::{DeleteParams, PostParams};
@@ -18,6 +19,8 @@ use kube::{Api, Client, ResourceExt};
 use tempfile::NamedTempFile;
 
 use super::{POLL_INTERVAL, mebibytes};
+use crate::check::{OPERATOR, flag_values};
+use crate::connection::{dynamic, list};
 
 /// Five minutes.
 const MAX_START_POLLS: usize = 600;
@@ -27,6 +30,7 @@ pub async fn to_file(
     client: &Client,
     backup: &GuestClusterBackup,
     image: Option<&str>,
+    helper_pods: Option<HelperPods>,
     path: &Path,
 ) -> anyhow::Result<()> {
     let status = backup.status.clone().unwrap_or_default();
@@ -51,6 +55,13 @@ pub async fn to_file(
         image,
     }
     .download(result);
+    match helper_pods {
+        Some(given) => given.apply(&mut pod),
+        None => of_operator(client)
+            .await
+            .unwrap_or_default()
+            .apply(&mut pod),
+    }
     // Users who cannot read the Namespace get the default IDs.
     let namespace = Api::<Namespace>::all(client.clone())
         .get(&namespace)
@@ -70,6 +81,15 @@ pub async fn to_file(
     copied?;
     file.persist_noclobber(path)?;
     Ok(())
+}
+
+async fn of_operator(client: &Client) -> Option<HelperPods> {
+    let deployments = dynamic(client, None, ("apps/v1", "Deployment"));
+    let operators = list(deployments, Some(OPERATOR)).await.ok()?;
+    flag_values(&operators, "--helper-pods=")
+        .pop()?
+        .parse()
+        .ok()
 }
 
 async fn connect(pods: &Api<Pod>, name: &str, result: &BackupResult) -> anyhow::Result<Body> {

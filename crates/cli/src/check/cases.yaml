@@ -24,28 +24,42 @@ healthy:
       status: {claimPropertySets: [{accessModes: [ReadWriteMany], volumeMode: Block}]}
   daemonsets: [{metadata: {name: kube-flannel-ds}}]
   configmaps: []
+  apis: {groups: []}
+  volumesnapshotclasses: []
   services: [&served {status: {loadBalancer: {ingress: [{ip: 192.0.2.1}]}}}]
   namespaces: [{metadata: {name: tenant-a, labels: {guestcluster.dev/guests: "true"}}}]
 
 cases:
   healthy: {}
   old Kubernetes:
-    given: {version: v1.33.9-eks-1}
-    expect: {kubernetes: [fail, v1.34 or later]}
+    given: {version: v1.32.9-eks-1}
+    expect: {kubernetes: [fail, v1.33 or later]}
+  oldest Kubernetes:
+    given: {version: v1.33.4}
+    expect: {platform: [pass, none]}
   nothing installed:
     given: {kubevirts: 404, cdis: 404, storageprofiles: 404, deployments: [], nodes: [{<<: *host, metadata: {name: plain}}]}
     expect:
       kubevirt: [fail, install KubeVirt]
       cdi: [fail, install CDI]
-      operator: [warn, install.yaml]
+      operator: [warn, install.yaml, "--set-json 'replicas=1'"]
       hosts: [fail, virt-handler]
       cpu-manager: [unknown]
       storage-profile: [unknown, CDI is running]
       block-devices: [unknown]
       disk-expansion: [unknown]
   old KubeVirt:
-    given: {kubevirts: [{status: {phase: Deployed, observedKubeVirtVersion: v1.7.4}}]}
-    expect: {kubevirt: [fail, v1.7.4 is too old], disk-expansion: [fail]}
+    given: {kubevirts: [{status: {phase: Deployed, observedKubeVirtVersion: v1.5.3}}]}
+    expect: {kubevirt: [fail, v1.5.3 is too old], disk-expansion: [fail]}
+  a platform's older KubeVirt:
+    given:
+      kubevirts:
+        - spec: {configuration: {developerConfiguration: {featureGates: [ExpandDisks]}}}
+          status: {phase: Deployed, observedKubeVirtVersion: 1.7.4-150700.3.24.2}
+    expect: {kubevirt: [warn, untested]}
+  KubeVirt updates its VMs:
+    given: {kubevirts: [{spec: {workloadUpdateStrategy: {workloadUpdateMethods: [LiveMigrate, Evict]}}, status: *deployed}]}
+    expect: {vm-updates: [warn, maintenance window, several etcd members]}
   KubeVirt release candidate:
     given: {kubevirts: [{status: {phase: Deployed, observedKubeVirtVersion: v1.9.0-rc.2}}]}
   newer KubeVirt:
@@ -75,6 +89,23 @@ cases:
         - {<<: *host, spec: {podCIDRs: [10.244.2.0/24], taints: [{key: a, effect: NoSchedule}]}}
         - {<<: *host, status: {allocatable: {devices.kubevirt.io/kvm: 1k}}}
     expect: {hosts: [warn, "VMs: 1;", "profile: Lab"]}
+  every host is tainted:
+    given:
+      nodes: &all-tainted [&tainted {<<: *host, spec: {podCIDRs: [10.244.0.0/24], taints: [{key: vms, value: only, effect: NoSchedule}]}}, *tainted, *tainted]
+    expect:
+      hosts: [warn]
+      taints: [fail, --toleration=vms, 'helperPods.tolerations=[{"key":"vms"', "'tolerations=", CDI object]
+  every host is being drained:
+    given: {nodes: [{<<: *host, spec: {podCIDRs: [10.244.0.0/24], taints: [{key: kubevirt.io/drain, effect: NoSchedule}]}}]}
+    expect: {hosts: [warn], taints: [warn, return a host to service]}
+  and that is tolerated:
+    args: ["--toleration=vms=only:NoSchedule"]
+    given:
+      nodes: *all-tainted
+      cdis: [{spec: {workload: {tolerations: [{operator: Exists}]}}, status: *cdi}]
+      deployments:
+        - spec: {template: {spec: {containers: [{args: ['--helper-pods={"tolerations":[{"key":"vms","value":"only"}]}']}]}}}
+          status: {availableReplicas: 2}
   no KVM:
     given: {nodes: [&no-kvm {<<: *host, status: {conditions: *ready, allocatable: {devices.kubevirt.io/kvm: "0"}}}]}
     expect: {hosts: [fail, /dev/kvm]}
@@ -144,6 +175,16 @@ cases:
     args: [--volumes]
     given: {kubevirts: [{status: &v19 {phase: Deployed, observedKubeVirtVersion: v1.9.0}}]}
     expect: {volume-hotplug: [pass, hotplug and expand]}
+  two snapshot classes and no default:
+    args: [--volumes]
+    given:
+      kubevirts: [{status: *v19}]
+      storageclasses: [{<<: *standard, provisioner: own}]
+      volumesnapshotclasses:
+        - {metadata: {name: backup}, driver: own}
+        - {metadata: {name: snapshot}, driver: own}
+        - {metadata: {name: other, annotations: {snapshot.storage.kubernetes.io/is-default-class: "true"}}, driver: other}
+    expect: {snapshot-class: [warn, "backup, snapshot is the default"]}
   hotplug was turned off:
     args: [--volumes]
     given: {kubevirts: [{spec: {configuration: {developerConfiguration: {disabledFeatureGates: [DeclarativeHotplugVolumes]}}}, status: *v19}]}
@@ -197,6 +238,10 @@ cases:
     expect: {cni: [fail, socketLB], pod-cidrs: [unknown, daemonsets]}
   Cilium set up for VMs:
     given: {configmaps: [{data: {ipam: kubernetes, kube-proxy-replacement: "true", bpf-lb-sock-hostns-only: "true"}}]}
+  Cilium translates each packet for SCTP:
+    given: {configmaps: [{data: {ipam: kubernetes, kube-proxy-replacement: "true", enable-sctp: "true"}}]}
+  Cilium translates each packet for the Gateway API:
+    given: {configmaps: [{data: {ipam: kubernetes, kube-proxy-replacement: "true", enable-envoy-config: "true"}}]}
   Cilium with kube-proxy and its own IPAM:
     given: {configmaps: [{data: {ipam: cluster-pool, kube-proxy-replacement: "false"}}]}
     expect: {pod-cidrs: [warn, Cilium, infra.podCIDRs]}
@@ -229,7 +274,38 @@ cases:
     expect: {load-balancer: [warn, ingress, NodePort]}
   only a LoadBalancer Service of another class:
     given: {services: [{<<: *served, spec: {loadBalancerClass: example.com/vpn}}]}
-    expect: {load-balancer: [unknown, MetalLB]}
+    expect: {load-balancer: [unknown, MetalLB, --endpoint-type=NodePort]}
+  load balancers use the hosts' addresses:
+    given: &on-hosts
+      nodes: [*host, *host, {<<: *host, status: {conditions: *ready, allocatable: {devices.kubevirt.io/kvm: 1k}, addresses: [{type: InternalIP, address: 192.0.2.1}]}}]
+    expect: {load-balancer: [fail, port 6443, --endpoint-type=NodePort --endpoint-host=192.0.2.1]}
+  a NodePort endpoint there:
+    args: [--endpoint-type=NodePort, --endpoint-host=192.0.2.1]
+    given: *on-hosts
+  a free port there:
+    args: [--endpoint-port=7443]
+    given: *on-hosts
+    expect: {load-balancer: [warn, DNS name]}
+  Cilium will use the hosts' addresses:
+    given: {services: [], configmaps: [{data: {ipam: kubernetes, default-lb-service-ipam: nodeipam}}]}
+    expect: {load-balancer: [fail, 'loadBalancers.hostAddresses="Always"']}
+  only a Service that asked has an address:
+    given: {services: &asked [{<<: *served, metadata: {annotations: {kube-vip.io/loadbalancerIPs: 192.0.2.1}}}]}
+    expect: {load-balancer: [unknown, has asked]}
+  the same on a platform without an allocator:
+    given: &harvester {services: *asked, apis: {groups: [{name: harvesterhci.io, versions: []}]}}
+    expect: {load-balancer: [fail, kube-vip.io/loadbalancerIPs=FREE_ADDRESS], platform: [pass, Harvester, HostMaintenance]}
+  the guest asks too:
+    args: [--endpoint-annotation=kube-vip.io/loadbalancerIPs=192.0.2.2]
+    given: *harvester
+  it asks for the management address:
+    args: [--endpoint-annotation=kube-vip.io/loadbalancerIPs=192.0.2.1]
+    given: *harvester
+    expect: {load-balancer: [fail, belongs to Service]}
+  the placeholder is left:
+    args: [--endpoint-annotation=kube-vip.io/loadbalancerIPs=FREE_ADDRESS]
+    given: *harvester
+    expect: {load-balancer: [fail, no IP address]}
 
   no guest namespace yet:
     given: {namespaces: []}
@@ -258,3 +334,6 @@ cases:
       kubevirts:
         - spec: {configuration: {seccompConfiguration: {virtualMachineInstanceProfile: {customProfile: {runtimeDefaultProfile: true}}}}}
           status: *deployed
+  a namespace that reaches the API server only by label:
+    given: {namespaces: [{metadata: {name: tenant-a, labels: {guestcluster.dev/guests: "true", tenant.cozystack.io/tenant-root: ""}}}]}
+    expect: {api-access: [warn, 'helperPods.labels={"policy.cozystack.io/allow-to-apiserver":"true"}']}

@@ -1,18 +1,20 @@
 //! Checks that Kubernetes, KubeVirt, CDI and the operator are installed in suitable versions.
 
 use guestcluster_api::release::Release;
-use guestcluster_planner::decide::{TESTED_KUBEVIRT, cdi_ignores_checksums, minor_release};
+use guestcluster_planner::decide::{
+    OLDEST_KUBEVIRT, TESTED_KUBEVIRT, cdi_ignores_checksums, minor_release,
+};
 use kube::ResourceExt;
 use kube::api::DynamicObject;
 
 use super::finding::{Outcome, Unknown};
-use super::snapshot::{Read, Snapshot};
+use super::snapshot::{Read, Snapshot, items};
 
 /// Major and minor version.
 type Minor = (u32, u32);
 
 /// The chart's `kubeVersion`.
-const MIN_KUBERNETES: Minor = (1, 34);
+const MIN_KUBERNETES: Minor = (1, 33);
 const MIN_KUBEVIRT: Minor = *TESTED_KUBEVIRT.start();
 const MAX_KUBEVIRT: Minor = *TESTED_KUBEVIRT.end();
 
@@ -51,7 +53,7 @@ pub fn kubevirt(cluster: &Snapshot) -> Read<Outcome> {
     let forbids_bridge =
         network.is_some_and(|network| network["permitBridgeInterfaceOnPodNetwork"] == false);
     Ok(match minor(version, &required)? {
-        minor if minor < MIN_KUBEVIRT => too_old(version, &required),
+        minor if minor < OLDEST_KUBEVIRT => too_old(version, &required),
         _ if is_1_8_before(version, 4) && server >= Some((1, 36)) => Outcome::fail(
             format!(
                 "{version} cannot start half of all containerDisks on Kubernetes v1.36 or later, \
@@ -64,11 +66,32 @@ pub fn kubevirt(cluster: &Snapshot) -> Read<Outcome> {
             "set spec.configuration.network.permitBridgeInterfaceOnPodNetwork to true in the KubeVirt \
              object, or give every guest `network.machine.binding: Masquerade`",
         ),
-        minor if minor > MAX_KUBEVIRT => Outcome::warn(
+        minor if !TESTED_KUBEVIRT.contains(&minor) => Outcome::warn(
             format!("{version} is untested; the operator still manages guests"),
             format!("try a Lab guest first, or use {required}"),
         ),
         _ => Outcome::pass(version),
+    })
+}
+
+pub fn workload_updates(cluster: &Snapshot) -> Read<Outcome> {
+    let strategy = &super::hosts::kubevirt(cluster)?["spec"]["workloadUpdateStrategy"];
+    let uses = |method: &str| items(&strategy["workloadUpdateMethods"]).any(|own| own == method);
+    let restarts = if uses("Evict") {
+        "restarts machines one by one, in their guest's maintenance window"
+    } else {
+        "restarts no machine"
+    };
+    let message = format!("an update of KubeVirt {restarts}");
+    Ok(if uses("LiveMigrate") {
+        Outcome::warn(
+            format!(
+                "{message}; it may live-migrate several etcd members of a migratable guest at once"
+            ),
+            "keep the control plane's disks ReadWriteOnce, or lower KubeVirt's parallelMigrationsPerCluster to 1 for the update",
+        )
+    } else {
+        Outcome::pass(message)
     })
 }
 
@@ -92,10 +115,11 @@ pub fn cdi(cluster: &Snapshot) -> Read<Outcome> {
 
 pub fn operator(cluster: &Snapshot) -> Read<Outcome> {
     let Some(deployment) = cluster.operators.as_ref()?.first() else {
-        return Ok(Outcome::warn(
-            "not installed",
-            "install the Helm chart, or run `kubectl apply --server-side -f install.yaml`",
-        ));
+        let fix = "install the Helm chart, or run `kubectl apply --server-side -f install.yaml`";
+        return Ok(match cluster.nodes.as_deref() {
+            Ok([_]) => Outcome::warn("not installed", fix).value("replicas", 1),
+            _ => Outcome::warn("not installed", fix),
+        });
     };
     let name = deployment.name_any();
     let namespace = deployment.namespace().unwrap_or_default();

@@ -1,6 +1,9 @@
 //! The result of a check, and its text form.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
+use serde_json::Value;
 
 use crate::columns::align;
 
@@ -23,11 +26,16 @@ pub struct Finding {
 
 /// What a check found. Every outcome except a pass has a fix.
 #[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Outcome {
     pub status: Status,
     message: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     fix: Option<String>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    chart_values: BTreeMap<&'static str, Value>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    create_flags: Vec<String>,
 }
 
 impl Outcome {
@@ -43,11 +51,25 @@ impl Outcome {
         Self::new(Status::Fail, message.into(), Some(fix.into()))
     }
 
+    /// Adds a chart value that the site needs.
+    pub fn value(mut self, path: &'static str, value: impl Into<Value>) -> Self {
+        self.chart_values.insert(path, value.into());
+        self
+    }
+
+    /// Adds flags of `create` that the site needs.
+    pub fn flags(mut self, flags: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.create_flags.extend(flags.into_iter().map(Into::into));
+        self
+    }
+
     fn new(status: Status, message: String, fix: Option<String>) -> Self {
         Self {
             status,
             message,
             fix,
+            chart_values: BTreeMap::new(),
+            create_flags: Vec::new(),
         }
     }
 }
@@ -81,7 +103,7 @@ impl From<Unknown> for Outcome {
     }
 }
 
-/// Renders a table with each fix below its finding.
+/// Renders a table with each fix below its finding, and then what the site needs.
 pub fn render(findings: &[Finding]) -> String {
     let mut lines = Vec::new();
     for Finding { check, outcome } in findings {
@@ -91,7 +113,22 @@ pub fn render(findings: &[Finding]) -> String {
             lines.push(vec![String::new(), String::new(), format!("fix: {fix}")]);
         }
     }
-    align(&lines)
+    let outcomes = || findings.iter().map(|finding| &finding.outcome);
+    let values = outcomes().flat_map(|outcome| &outcome.chart_values);
+    let values: Vec<_> = values
+        .map(|(path, value)| format!("--set-json '{path}={value}'"))
+        .collect();
+    let flags: Vec<_> = outcomes()
+        .flat_map(|outcome| outcome.create_flags.clone())
+        .collect();
+    let advice = [
+        ("Install or upgrade the chart with", values),
+        ("Check again, and create guests, also with", flags),
+    ];
+    let advice = advice.iter().filter(|(_, words)| !words.is_empty());
+    advice.fold(align(&lines), |text, (title, words)| {
+        format!("{text}\n{title}:\n  {}\n", words.join(" "))
+    })
 }
 
 /// Joins the first few names of `objects` for a message.

@@ -3,16 +3,18 @@
 use guestcluster_capacity::cpu_manager;
 use guestcluster_foreign::core::HostNode;
 use kube::ResourceExt;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::components::{UPGRADE_1_8, is_1_8_before};
 use super::finding::{Outcome, Unknown, names};
 use super::snapshot::{Read, Snapshot, items};
+use super::taints::admits;
+use crate::shape::Shape;
 
 /// The default control plane has three machines, each on its own host.
 const CONTROL_PLANE_HOSTS: usize = 3;
 
-pub fn schedulable(cluster: &Snapshot) -> Read<Outcome> {
+pub fn schedulable(cluster: &Snapshot, guest: &Shape) -> Read<Outcome> {
     let mut hosts = vm_hosts(cluster)?;
     if hosts.is_empty() {
         return Ok(Outcome::fail(
@@ -54,16 +56,21 @@ pub fn schedulable(cluster: &Snapshot) -> Read<Outcome> {
             "load the kernel module vhost_net on the hosts",
         ));
     }
-    let untainted = hosts.iter().filter(|host| !is_tainted(host)).count();
-    let message = format!("untainted hosts that can run VMs: {untainted}");
-    Ok(if untainted < CONTROL_PLANE_HOSTS {
-        Outcome::warn(
-            format!("{message}; a highly available control plane needs {CONTROL_PLANE_HOSTS}"),
-            "add hosts, tolerate their taints in the GuestCluster, or use `profile: Lab`",
-        )
-    } else {
-        Outcome::pass(message)
-    })
+    let untainted = hosts
+        .iter()
+        .filter(|host| admits(host, &json!(guest.toleration)))
+        .count();
+    let message = format!("hosts without an untolerated taint that can run VMs: {untainted}");
+    Ok(
+        if untainted < CONTROL_PLANE_HOSTS && guest.profile.as_deref() != Some("Lab") {
+            Outcome::warn(
+                format!("{message}; a highly available control plane needs {CONTROL_PLANE_HOSTS}"),
+                "add hosts, tolerate their taints in the GuestCluster, or use `profile: Lab`",
+            )
+        } else {
+            Outcome::pass(message)
+        },
+    )
 }
 
 pub fn cpu_manager(cluster: &Snapshot, shared_cpu: bool) -> Read<Outcome> {
@@ -99,7 +106,7 @@ pub fn cpu_manager(cluster: &Snapshot, shared_cpu: bool) -> Read<Outcome> {
                 format!("{GATE} and {KUBELET}; {SHARE}")
             };
             let message = format!("no host has the label {}=true", cpu_manager::LABEL);
-            Ok(Outcome::fail(message, fix))
+            Ok(Outcome::fail(message, fix).flags(["--shared-cpu"]))
         }
     }
 }
@@ -132,9 +139,4 @@ fn has_device(host: &HostNode, name: &str) -> Option<bool> {
         .allocatable
         .get(&format!("devices.kubevirt.io/{name}"))?;
     Some(count.0 != "0")
-}
-
-pub fn is_tainted(host: &HostNode) -> bool {
-    let mut taints = host.spec.taints.iter();
-    taints.any(|taint| taint.effect != "PreferNoSchedule")
 }

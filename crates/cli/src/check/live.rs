@@ -22,8 +22,9 @@ use manifests::Site;
 use sandbox::Sandbox;
 
 /// Every live check, in the order of the report.
-const CHECKS: [&str; 14] = [
+const CHECKS: [&str; 15] = [
     "disk-import",
+    "early-address",
     "disk-clone",
     "vm-boot",
     "placement",
@@ -39,7 +40,6 @@ const CHECKS: [&str; 14] = [
     "pinned-cpus",
 ];
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(600);
-/// The load balancer has had the time of a whole boot already.
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Args)]
@@ -135,12 +135,14 @@ impl Steps<'_> {
             Ok(((), "CDI imported the disk".to_owned()))
         };
         self.step("disk-import", verdicts::IMPORT, import).await?;
+        self.request_address().await;
         let clone = async {
-            for object in manifests::services().into_iter().chain(site.machine(
-                &sandbox.namespace,
-                "server",
-                &[],
-            )) {
+            let services = ["server", "client"].map(|vm| manifests::service(vm, vm, "ClusterIP"));
+            for object in
+                services
+                    .into_iter()
+                    .chain(site.machine(&sandbox.namespace, "server", &[]))
+            {
                 sandbox.create_object(&object).await?;
             }
             sandbox.wait_for_disk("server").await?;
@@ -171,6 +173,34 @@ impl Steps<'_> {
             ))
         };
         self.step("pinned-cpus", verdicts::PIN, pin).await
+    }
+
+    /// A guest gets no machine until its endpoint has an address.
+    async fn request_address(&mut self) {
+        let Some(service) = &self.site.balancer else {
+            for check in ["early-address", "load-balancer-path"] {
+                let cause = "not tried, because it would take a port of the hosts";
+                let outcome = Unknown::new(cause, "use a NodePort endpoint").into();
+                self.findings.push(Finding { check, outcome });
+            }
+            return;
+        };
+        let assigned = async {
+            self.sandbox.create_object(service).await?;
+            self.sandbox.load_balancer(ADDRESS_TIMEOUT).await
+        };
+        let outcome = match assigned.await {
+            Ok(address) => Outcome::pass(format!("a load balancer without backends got {address}")),
+            Err(error) => Outcome::warn(
+                format!("{error:#}"),
+                "a guest's endpoint needs its address before any machine runs: ask for one with --endpoint-annotation, \
+                 upgrade kube-vip v1.2.0, or use another --endpoint-type",
+            ),
+        };
+        self.findings.push(Finding {
+            check: "early-address",
+            outcome,
+        });
     }
 
     async fn test_network(&mut self, site: &Site, server: String) {

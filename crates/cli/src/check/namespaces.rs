@@ -88,3 +88,28 @@ pub fn pod_security(cluster: &Snapshot) -> Read<Outcome> {
         },
     )
 }
+
+/// CSI controllers and autoscalers need the infrastructure's API server.
+pub fn api_access(cluster: &Snapshot) -> Read<Outcome> {
+    const LABEL: &str = "policy.cozystack.io/allow-to-apiserver";
+    let mut closed: Vec<_> = cluster.namespaces.as_ref()?.iter().collect();
+    closed.retain(|namespace| {
+        namespace
+            .labels()
+            .keys()
+            .any(|key| key.starts_with("tenant.cozystack.io/"))
+    });
+    if closed.is_empty() || cluster.helper_pod()?["metadata"]["labels"][LABEL] == "true" {
+        return Ok(Outcome::pass(
+            "no known policy keeps helper Pods from the API server",
+        ));
+    }
+    let outcome = Outcome::warn(
+        format!(
+            "in {}, volumes and autoscaling need the Pod label {LABEL}",
+            names(closed)
+        ),
+        "add it to the chart value helperPods.labels",
+    );
+    Ok(outcome.value("helperPods.labels", serde_json::json!({ LABEL: "true" })))
+}

@@ -1,10 +1,9 @@
-//! Checks CNI settings that are known to break VMs, the pod CIDRs and the load balancer.
+//! Checks CNI settings that are known to break VMs, and the pod CIDRs.
 
 use kube::ResourceExt;
-use kube::api::DynamicObject;
 use serde_json::Value;
 
-use super::finding::{Outcome, Unknown, names};
+use super::finding::Outcome;
 use super::snapshot::{Read, Snapshot};
 
 /// CNIs that by default ignore `Node.spec.podCIDRs`, by the name of their DaemonSet.
@@ -52,7 +51,13 @@ pub fn cni(cluster: &Snapshot) -> Read<Outcome> {
 fn translates_in_pod_sockets(config: &Value) -> bool {
     let replacement = config["kube-proxy-replacement"].as_str();
     let enabled = matches!(replacement, Some("true" | "strict")) || config["bpf-lb-sock"] == "true";
-    enabled && config["bpf-lb-sock-hostns-only"] != "true"
+    // With any of these, Cilium also translates each packet.
+    let per_packet = [
+        "bpf-lb-sock-hostns-only",
+        "enable-sctp",
+        "enable-envoy-config",
+    ];
+    enabled && per_packet.iter().all(|key| config[key] != "true")
 }
 
 pub fn pod_cidrs(cluster: &Snapshot) -> Read<Outcome> {
@@ -65,10 +70,18 @@ pub fn pod_cidrs(cluster: &Snapshot) -> Read<Outcome> {
         return Ok(Outcome::pass("read from the Nodes"));
     };
     configured?;
-    Ok(Outcome::warn(
+    let pool = cilium_config(cluster)?.and_then(|config| config["cluster-pool-ipv4-cidr"].as_str());
+    let cidrs: Value = pool.unwrap_or("POD_CIDR").split_whitespace().collect();
+    let outcome = Outcome::warn(
         format!("{cause}, so the operator does not know this cluster's pod CIDRs"),
         "set the chart value infra.podCIDRs before creating the first guest",
-    ))
+    );
+    // A running guest that overlaps the new value would get no further machine.
+    Ok(if cluster.operators.as_ref()?.is_empty() {
+        outcome.value("infra.podCIDRs", cidrs)
+    } else {
+        outcome
+    })
 }
 
 fn why_node_cidrs_mislead(cluster: &Snapshot) -> Read<Option<String>> {
@@ -105,28 +118,7 @@ pub fn route_overhead(cluster: &Snapshot) -> u16 {
     .sum()
 }
 
-pub fn load_balancer(cluster: &Snapshot) -> Read<Outcome> {
-    const FIX: &str = "make sure that a load balancer such as MetalLB has free addresses; or set \
-                       controlPlane.endpoint.type to NodePort, ClusterIP or External";
-    let has_address =
-        |service: &&DynamicObject| !service.data["status"]["loadBalancer"]["ingress"][0].is_null();
-    let services = cluster.load_balancers.as_ref()?.iter();
-    // A Service with a class says nothing about the default implementation.
-    let (served, pending): (Vec<_>, Vec<_>) = services
-        .filter(|service| service.data["spec"]["loadBalancerClass"].is_null())
-        .partition(has_address);
-    if !pending.is_empty() {
-        let message = format!("Services without an address: {}", names(pending));
-        Ok(Outcome::warn(message, FIX))
-    } else if served.is_empty() {
-        let message = "there is no LoadBalancer Service of the default class to judge by";
-        Err(Unknown::new(message, FIX))
-    } else {
-        Ok(Outcome::pass("LoadBalancer Services have addresses"))
-    }
-}
-
-fn cilium_config(cluster: &Snapshot) -> Read<Option<&Value>> {
+pub fn cilium_config(cluster: &Snapshot) -> Read<Option<&Value>> {
     let config_map = cluster.cilium_configs.as_ref()?.first();
     Ok(config_map.map(|config_map| &config_map.data["data"]))
 }

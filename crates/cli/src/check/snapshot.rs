@@ -3,6 +3,10 @@
 use anyhow::anyhow;
 use guestcluster_api::labels;
 use guestcluster_foreign::core::HostNode;
+use guestcluster_operator::cache::load_balancing;
+use guestcluster_planner::desired::Settings;
+use guestcluster_planner::load_balancers::Limits;
+use guestcluster_planner::site::HelperPods;
 use guestcluster_shell::error::is_absent;
 use kube::api::{DynamicObject, ListParams};
 use kube::{Api, Client};
@@ -22,6 +26,7 @@ type Objects = Read<Vec<DynamicObject>>;
 
 pub struct Snapshot {
     pub version: Read<String>,
+    api_groups: Read<Vec<String>>,
     pub nodes: Read<Vec<HostNode>>,
     pub kubevirts: Objects,
     pub cdis: Objects,
@@ -29,6 +34,7 @@ pub struct Snapshot {
     pub operators: Objects,
     pub storage_classes: Objects,
     pub storage_profiles: Objects,
+    pub volume_snapshot_classes: Objects,
     pub daemon_sets: Objects,
     /// ConfigMaps named `cilium-config`.
     pub cilium_configs: Objects,
@@ -36,19 +42,56 @@ pub struct Snapshot {
     pub load_balancers: Objects,
     /// The requested namespace, or else those labelled for guests.
     pub namespaces: Objects,
+    pub has_requested_namespace: bool,
 }
 
 impl Snapshot {
     /// Returns the values of a flag of the operator. `prefix` includes the `=`.
     pub fn operator_flag(&self, prefix: &str) -> Read<Vec<&str>> {
-        let deployments = self.operators.as_ref()?.iter();
-        Ok(deployments
-            .flat_map(|deployment| {
-                items(&deployment.data["spec"]["template"]["spec"]["containers"])
-            })
-            .flat_map(|container| items(&container["args"]))
-            .filter_map(|argument| argument.as_str()?.strip_prefix(prefix))
-            .collect())
+        Ok(flag_values(self.operators.as_ref()?, prefix))
+    }
+
+    /// Returns those settings of the operator that the checks depend on, or else their defaults.
+    pub fn settings(&self) -> Settings {
+        let operators = self.operators.as_deref().unwrap_or_default();
+        Settings {
+            infra_pod_ranges: self.parsed("--infra-pod-cidr="),
+            infra_service_ranges: self.parsed("--infra-service-cidr="),
+            infra_overlay_ports: self.parsed("--infra-overlay-port="),
+            helper_pods: self
+                .parsed::<HelperPods>("--helper-pods=")
+                .pop()
+                .unwrap_or_default()
+                .into(),
+            load_balancers: Limits {
+                on_hosts: self.parsed("--load-balancers-on-hosts=").pop(),
+                reserved_host_ports: self.parsed("--reserved-host-port="),
+                ..Limits::default()
+            },
+            image: containers(operators)
+                .find_map(|container| Some(container["image"].as_str()?.to_owned())),
+            ..Settings::default()
+        }
+    }
+
+    fn parsed<T: std::str::FromStr>(&self, prefix: &str) -> Vec<T> {
+        let values = self.operator_flag(prefix).unwrap_or_default();
+        values
+            .iter()
+            .filter_map(|value| value.parse().ok())
+            .collect()
+    }
+
+    /// Returns what the operator adds to its Pods, in the form of a Pod.
+    pub fn helper_pod(&self) -> Read<Value> {
+        self.operators.as_ref()?;
+        let mut pod = Value::Null;
+        self.settings().helper_pods.apply(&mut pod);
+        Ok(pod)
+    }
+
+    pub fn serves(&self, group: &str) -> Read<bool> {
+        Ok(self.api_groups.as_ref()?.iter().any(|name| name == group))
     }
 
     /// Fails only if the cluster is unreachable or rejects the credentials.
@@ -74,21 +117,45 @@ impl Snapshot {
         let all = ListParams::default;
         let operator = all().labels(OPERATOR);
         let cilium = all().fields("metadata.name=cilium-config");
-        let load_balancer = all().fields("spec.type=LoadBalancer");
+        let load_balancer = all().fields(load_balancing::SELECTOR);
+        let groups = client.list_api_groups().await;
+        let groups = groups.map(|list| list.groups.into_iter().map(|group| group.name).collect());
         Ok(Self {
             version,
+            api_groups: classify("apis", groups),
             nodes: classify("nodes", list(Api::all(client.clone()), None).await),
             kubevirts: read("kubevirt.io/v1", "KubeVirt", all()).await,
             cdis: read("cdi.kubevirt.io/v1beta1", "CDI", all()).await,
             operators: read("apps/v1", "Deployment", operator).await,
             storage_classes: read("storage.k8s.io/v1", "StorageClass", all()).await,
             storage_profiles: read("cdi.kubevirt.io/v1beta1", "StorageProfile", all()).await,
+            volume_snapshot_classes: read(
+                "snapshot.storage.k8s.io/v1",
+                "VolumeSnapshotClass",
+                all(),
+            )
+            .await,
             daemon_sets: read("apps/v1", "DaemonSet", all()).await,
             cilium_configs: read("v1", "ConfigMap", cilium).await,
             load_balancers: read("v1", "Service", load_balancer).await,
             namespaces: namespaces(client, namespace).await,
+            has_requested_namespace: namespace.is_some(),
         })
     }
+}
+
+fn containers(deployments: &[DynamicObject]) -> impl Iterator<Item = &Value> {
+    deployments
+        .iter()
+        .flat_map(|deployment| items(&deployment.data["spec"]["template"]["spec"]["containers"]))
+}
+
+/// Returns the values of a flag of these Deployments. `prefix` includes the `=`.
+pub fn flag_values<'a>(deployments: &'a [DynamicObject], prefix: &str) -> Vec<&'a str> {
+    containers(deployments)
+        .flat_map(|container| items(&container["args"]))
+        .filter_map(|argument| argument.as_str()?.strip_prefix(prefix))
+        .collect()
 }
 
 async fn namespaces(client: &Client, name: Option<&str>) -> Objects {

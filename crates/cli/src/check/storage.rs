@@ -49,7 +49,11 @@ fn missing_class(classes: &[DynamicObject], requested: Option<&str>) -> Outcome 
                 "run `kubectl annotate storageclass NAME {DEFAULT_VIRT_CLASS}=true`; or set \
                  storageClassName on each disk and check with --storage-class"
             ),
-        ),
+        )
+        .flags([match classes {
+            [only] => format!("--storage-class={}", only.name_any()),
+            _ => "--storage-class=STORAGE_CLASS".to_owned(),
+        }]),
     }
 }
 
@@ -128,6 +132,40 @@ pub fn hotplug(cluster: &Snapshot, is_needed: bool) -> Read<Outcome> {
             "on; expanding volumes also needs the feature gate {gate}"
         )),
         None => Outcome::pass("KubeVirt can hotplug and expand volumes"),
+    })
+}
+
+/// Our snapshots name no class, so the driver needs exactly one default.
+pub fn snapshot_class(
+    cluster: &Snapshot,
+    requested: Option<&str>,
+    is_needed: bool,
+) -> Read<Outcome> {
+    const DEFAULT: &str = "snapshot.storage.kubernetes.io/is-default-class";
+    let mut classes: Vec<_> = cluster.volume_snapshot_classes.as_ref()?.iter().collect();
+    let storage = select(cluster.storage_classes.as_ref()?, requested);
+    classes.retain(|class| {
+        storage.is_some_and(|storage| class.data["driver"] == storage.data["provisioner"])
+    });
+    let mut defaults = classes.clone();
+    defaults.retain(|class| {
+        class
+            .annotations()
+            .get(DEFAULT)
+            .is_some_and(|value| value == "true")
+    });
+    Ok(match defaults[..] {
+        [only] => Outcome::pass(format!("snapshots use {}", only.name_any())),
+        _ if classes.is_empty() || !is_needed => {
+            Outcome::pass("no default; only snapshots of spec.volumes need one")
+        }
+        _ => Outcome::warn(
+            format!(
+                "snapshots fail unless exactly one of {} is the default",
+                names(classes)
+            ),
+            format!("give one VolumeSnapshotClass the annotation {DEFAULT}=true"),
+        ),
     })
 }
 

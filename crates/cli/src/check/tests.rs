@@ -112,3 +112,19 @@ fn invalid_names_are_rejected() {
         assert!(object_name(name).is_err(), "{name:?}");
     }
 }
+
+#[tokio::test]
+async fn advises_pod_cidrs_only_before_the_operator_is_installed() {
+    let cilium =
+        json!([{ "data": { "ipam": "cluster-pool", "cluster-pool-ipv4-cidr": "10.0.0.0/8" } }]);
+    for is_new in [true, false] {
+        let mut given = Resources::from([("configmaps".to_owned(), cilium.clone())]);
+        given.extend(is_new.then(|| ("deployments".to_owned(), json!([]))));
+        let text = finding::render(&check(given, &[]).await.unwrap());
+        assert_eq!(
+            text.contains(r#"'infra.podCIDRs=["10.0.0.0/8"]'"#),
+            is_new,
+            "{text}"
+        );
+    }
+}

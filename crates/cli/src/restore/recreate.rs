@@ -92,7 +92,7 @@ impl Command<'_> {
         if let Some(backup) = &source.backup {
             let dir = tempfile::tempdir()?;
             let file = dir.path().join("backup");
-            download::to_file(&self.client, backup, None, &file).await?;
+            download::to_file(&self.client, backup, None, None, &file).await?;
             return Ok(read_header(
                 std::fs::File::open(file)?,
                 &Keys::parse(&key)?,

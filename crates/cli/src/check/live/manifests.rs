@@ -4,11 +4,12 @@ use anyhow::{Result, anyhow, ensure};
 use guestcluster_api::spec::Image;
 use guestcluster_capacity::Quantity;
 use guestcluster_planner::baking::{BakeSettings, network_data, source_in};
+use guestcluster_planner::site::request_early_address;
 use serde_json::{Value, json};
 
 use super::LiveOptions;
 use crate::check::snapshot::{Snapshot, items};
-use crate::check::{PlannedGuest, hosts, network, storage};
+use crate::check::{PlannedGuest, hosts, load_balancer, network, storage, taints};
 use crate::connection::TypeName;
 
 pub const DATA_VOLUME: TypeName<'_> = ("cdi.kubevirt.io/v1beta1", "DataVolume");
@@ -27,6 +28,9 @@ pub struct Site {
     pub image_namespace: String,
     pub shared_cpu: bool,
     pub has_two_hosts: bool,
+    pub balancer: Option<Value>,
+    /// The labels and tolerations of each VMI.
+    template: Value,
     /// Empty if the builder needs a password to reach them.
     pub servers: Vec<String>,
     pub checksum_files: Vec<String>,
@@ -45,28 +49,19 @@ impl Site {
         let settings = flag("--node-images=").unwrap_or("{}").parse();
         let settings: BakeSettings =
             settings.map_err(|error| anyhow!("the chart value nodeImages is invalid: {error}"))?;
-        let (node_images, class) = (json!(settings), guest.storage_class.as_deref());
+        let (node_images, class) = (json!(settings), guest.shape.storage_class.as_deref());
         let size = options
             .disk_size
             .as_deref()
             .or(node_images["disk"]["size"].as_str());
-        ensure!(
-            size.is_some_and(|size| size.parse::<Quantity>().is_ok()),
-            "--disk-size must be a quantity, such as 25Gi"
-        );
-        let mut storage =
-            json!({ "resources": { "requests": { "storage": size } }, "storageClassName": class });
-        if storage::pvc_defaults(cluster, class)
-            .is_ok_and(|(_, defaults)| defaults["accessModes"].is_null())
-        {
-            storage["accessModes"] = json!(["ReadWriteOnce"]);
-        }
+        let storage = storage_request(cluster, class, size)?;
         let class = storage::select(
             cluster.storage_classes.as_deref().unwrap_or_default(),
             class,
         );
         let mut hosts = hosts::vm_hosts(cluster).unwrap_or_default();
-        hosts.retain(|host| node_images["tolerations"] != json!([]) || !hosts::is_tainted(host));
+        let template = template(cluster, guest, &node_images);
+        hosts.retain(|host| taints::admits(host, &template["spec"]["tolerations"]));
         let mtu = flag("--infra-pod-mtu=").and_then(|mtu| mtu.parse().ok());
         Ok(Self {
             image: match &options.image {
@@ -79,7 +74,9 @@ impl Site {
             image_namespace: settings
                 .namespace_for(guest.namespace.as_deref().unwrap_or("default"))
                 .to_owned(),
-            shared_cpu: guest.shared_cpu,
+            shared_cpu: guest.shape.shared_cpu,
+            balancer: balancer(cluster, guest),
+            template,
             has_two_hosts: hosts.len() != 1,
             servers: if node_images["proxySecret"] == "" {
                 settings.servers()
@@ -131,6 +128,7 @@ impl Site {
         });
         let mut vmi = object(VMI, name, &self.vmi_spec(name));
         vmi["metadata"]["labels"] = json!({ ROLE: name });
+        json_patch::merge(&mut vmi, &self.template);
         [disk, secret, vmi]
     }
 
@@ -181,7 +179,6 @@ impl Site {
         let mut spec = json!({
             "evictionStrategy": "None",
             "terminationGracePeriodSeconds": 0,
-            "tolerations": self.node_images["tolerations"],
             "domain": {
                 "cpu": { "cores": 1, "dedicatedCpuPlacement": name == "pinned" },
                 "resources": { "requests": size, "limits": size },
@@ -209,19 +206,46 @@ impl Site {
     }
 }
 
-pub fn services() -> [Value; 3] {
-    [
-        ("server", "server", "ClusterIP"),
-        ("client", "client", "ClusterIP"),
-        ("balancer", "server", "LoadBalancer"),
-    ]
-    .map(|(name, vm, type_)| {
-        let spec = json!({
-            "type": type_, "selector": { ROLE: vm }, "ports": [{ "port": PORT }],
-            "ipFamilies": ["IPv4"], "publishNotReadyAddresses": true,
-        });
-        object(SERVICE, name, &spec)
-    })
+fn template(cluster: &Snapshot, guest: &PlannedGuest, node_images: &Value) -> Value {
+    let own = json!(guest.shape.toleration);
+    let tolerations: Vec<_> = items(&node_images["tolerations"])
+        .chain(items(&own))
+        .collect();
+    let mut template = json!({ "spec": { "tolerations": tolerations } });
+    cluster.settings().helper_pods.apply_to_vmi(&mut template);
+    template
+}
+
+fn storage_request(cluster: &Snapshot, class: Option<&str>, size: Option<&str>) -> Result<Value> {
+    ensure!(
+        size.is_some_and(|size| size.parse::<Quantity>().is_ok()),
+        "--disk-size must be a quantity, such as 25Gi"
+    );
+    let mut storage =
+        json!({ "resources": { "requests": { "storage": size } }, "storageClassName": class });
+    if storage::pvc_defaults(cluster, class)
+        .is_ok_and(|(_, defaults)| defaults["accessModes"].is_null())
+    {
+        storage["accessModes"] = json!(["ReadWriteOnce"]);
+    }
+    Ok(storage)
+}
+
+pub fn service(name: &str, vm: &str, type_: &str) -> Value {
+    let spec = json!({
+        "type": type_, "selector": { ROLE: vm }, "ports": [{ "port": PORT }],
+        "ipFamilies": ["IPv4"], "publishNotReadyAddresses": true,
+    });
+    object(SERVICE, name, &spec)
+}
+
+/// Renders a Service like the guest's endpoint. On the hosts' addresses, it could divert their traffic.
+fn balancer(cluster: &Snapshot, guest: &PlannedGuest) -> Option<Value> {
+    let mut balancer = service("balancer", "server", "LoadBalancer");
+    balancer["metadata"]["annotations"] = json!(guest.shape.annotations());
+    request_early_address(&mut balancer);
+    let is_on_hosts = load_balancer::behaviour(cluster).is_ok_and(|site| site.is_on_hosts(None));
+    (!is_on_hosts).then_some(balancer)
 }
 
 /// Closes the server's second port.

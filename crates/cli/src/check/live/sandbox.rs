@@ -65,13 +65,9 @@ impl Sandbox {
                 &serde_json::from_value(object.clone())?,
             )
             .await;
-        match created {
-            // A site without load balancers may forbid them. The client then reports that it has no address.
-            Err(_) if object["spec"]["type"] == "LoadBalancer" => Ok(()),
-            created => created
-                .map(drop)
-                .with_context(|| format!("cannot create a {kind}")),
-        }
+        created
+            .map(drop)
+            .with_context(|| format!("cannot create a {kind}"))
     }
 
     /// CDI looks for them beside the DataVolume.

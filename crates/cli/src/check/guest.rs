@@ -1,0 +1,296 @@
+//! Tries the planned guest without creating it: in the planner, and in dry runs of its objects.
+
+use guestcluster_api::{GuestCluster, GuestClusterStatus, Reason};
+use guestcluster_operator::snapshot::{ListError, Snapshot as Fleet};
+use guestcluster_planner::baking::BakeSettings;
+use guestcluster_planner::decide::preflight_error;
+use guestcluster_planner::preview::{Change, preview};
+use guestcluster_planner::site::{Guarantees, sample_objects};
+use guestcluster_planner::{Desired, Observed};
+use guestcluster_shell::clock::now;
+use k8s_openapi::api::authorization::v1::SelfSubjectAccessReview;
+use kube::api::{DynamicObject, PostParams};
+use kube::{Api, Client, ResourceExt};
+use serde_json::{Value, from_value, json};
+
+use super::finding::{Finding, Outcome, Status, Unknown};
+use super::snapshot::{Read, Snapshot};
+use super::storage;
+use crate::connection::dynamic;
+use crate::manifests;
+use crate::shape::{Shape, prune};
+
+const NAME: &str = "check-dry-run";
+/// No machine boots, so any release will do.
+const VERSION: &str = "v1.36.3";
+const ASK_ADMINISTRATOR: &str = "ask a cluster administrator to run this check";
+
+/// Returns the guest that `create` would print, with the CRD's defaults.
+pub fn admit(shape: &Shape) -> anyhow::Result<GuestCluster> {
+    let mut manifest = shape.manifest(None, NAME);
+    manifest["spec"]["version"] = json!(VERSION);
+    manifest["spec"]["image"] = json!(BakeSettings::default().base());
+    prune(&mut manifest);
+    manifests::admit(manifest)
+}
+
+/// Adds the findings `guest-fits` and `guest-objects`.
+pub async fn run(
+    client: &Client,
+    cluster: &Snapshot,
+    shape: &Shape,
+    guest: GuestCluster,
+    findings: &mut Vec<Finding>,
+) {
+    let trial = if findings
+        .iter()
+        .any(|finding| finding.outcome.status == Status::Fail)
+    {
+        Err(Unknown::new(
+            "not tried",
+            "resolve the failures above, and run this check again",
+        ))
+    } else {
+        Box::pin(Trial::read(client, cluster, guest)).await
+    };
+    let (fits, objects) = match trial {
+        Ok(trial) => (Ok(trial.fits(shape)), trial.dry_run().await),
+        Err(unknown) => (Err(unknown.clone()), Err(unknown)),
+    };
+    for (check, outcome) in [("guest-fits", fits), ("guest-objects", objects)] {
+        findings.push(Finding {
+            check,
+            outcome: outcome.unwrap_or_else(Outcome::from),
+        });
+    }
+}
+
+struct Trial<'a> {
+    client: &'a Client,
+    cluster: &'a Snapshot,
+    fleet: Fleet,
+    guest: GuestCluster,
+    desired: Desired,
+    observed: Observed,
+}
+
+impl From<ListError> for Unknown {
+    fn from(error: ListError) -> Self {
+        let fix = if error.is_forbidden() {
+            ASK_ADMINISTRATOR
+        } else {
+            "run this check again"
+        };
+        Self::new(error.to_string(), fix)
+    }
+}
+
+impl<'a> Trial<'a> {
+    async fn read(
+        client: &'a Client,
+        cluster: &'a Snapshot,
+        mut guest: GuestCluster,
+    ) -> Read<Self> {
+        let namespace = cluster.namespaces.as_ref()?.first();
+        guest.metadata.namespace =
+            Some(namespace.map_or_else(|| "default".to_owned(), ResourceExt::name_any));
+        guest.metadata.uid = Some(NAME.to_owned());
+        let mut desired = Desired::parse(&guest, &cluster.settings())
+            .map_err(|errors| Unknown::new(errors.to_string(), "correct the flags"))?;
+        let fleet = Fleet::read(client).await?;
+        fleet.select_architecture(&mut desired);
+        let mut observed = fleet
+            .observe(client, &guest, &desired, fleet.fleet.clone())
+            .await?;
+        // That has a finding of its own.
+        observed.infra.namespace_for_guests = true;
+        Ok(Self {
+            client,
+            cluster,
+            fleet,
+            guest,
+            desired,
+            observed,
+        })
+    }
+
+    /// One namespace's quota or policy says nothing about the namespace that the guest will have.
+    fn refused(&self, message: String, fix: &str) -> Outcome {
+        if self.cluster.has_requested_namespace {
+            Outcome::fail(message, fix)
+        } else {
+            let namespace = &self.desired.identity.namespace;
+            Outcome::warn(
+                message,
+                format!("{fix}. This was tried in {namespace}: name the guest's namespace with -n"),
+            )
+        }
+    }
+
+    fn blocker(&self, desired: &Desired) -> Option<String> {
+        let change = Change {
+            current: None,
+            desired,
+            status: &GuestClusterStatus::default(),
+            observed: Some(&self.observed),
+        };
+        preview(&change, now()).blockers.into_iter().next()
+    }
+
+    fn fits(&self, shape: &Shape) -> Outcome {
+        let Some(blocker) = self.blocker(&self.desired) else {
+            let machines = self.desired.control_plane_size() + self.desired.worker_count();
+            return Outcome::pass(format!(
+                "the operator's own checks pass; machines placed: {machines}"
+            ));
+        };
+        let works = |shape: &Shape| {
+            let guest = GuestCluster {
+                spec: admit(shape).ok()?.spec,
+                ..self.guest.clone()
+            };
+            let mut desired = Desired::parse(&guest, &self.desired.settings).ok()?;
+            self.fleet.select_architecture(&mut desired);
+            Some(self.blocker(&desired).is_none())
+        };
+        let (mut smaller, mut flags) = (shape.clone(), Vec::new());
+        let error = preflight_error(
+            &self.desired,
+            &self.observed,
+            &GuestClusterStatus::default(),
+        );
+        let overlaps = error.is_some_and(|error| error.reason == Reason::RangeOverlap);
+        for (flag, adjust) in OTHER_CIDRS.into_iter().filter(|_| overlaps).chain(SMALLER) {
+            flags.extend(adjust(&mut smaller).then_some(flag));
+            if works(&smaller) == Some(true) {
+                return Outcome::warn(
+                    blocker,
+                    "resolve that, or create the guest with the flags below",
+                )
+                .flags(flags);
+            }
+        }
+        self.refused(
+            blocker,
+            "resolve that, because a smaller guest would not work either",
+        )
+    }
+
+    async fn dry_run(&self) -> Read<Outcome> {
+        let (mut infra, mut altered) = (self.observed.infra.clone(), None);
+        let class = self
+            .guest
+            .spec
+            .control_plane
+            .machine
+            .root_disk
+            .storage_class_name
+            .as_deref();
+        if let Ok((class, defaults)) = storage::pvc_defaults(self.cluster, class) {
+            let mode = defaults["volumeMode"].as_str().map(str::to_owned);
+            infra
+                .storage_profiles
+                .insert(class, mode.into_iter().collect());
+        }
+        let objects = sample_objects(&self.desired, &infra);
+        for object in &objects {
+            match self.try_create(object).await? {
+                Ok(admitted) => altered = altered.or_else(|| self.shortfall(&admitted)),
+                Err(message) => {
+                    return Ok(self.refused(
+                        message,
+                        "exempt guests from that rule, or set the field that it asks for",
+                    ));
+                }
+            }
+        }
+        Ok(match altered {
+            Some(message) => Outcome::warn(
+                message,
+                "exempt guests from the webhook, or use dedicated CPUs; otherwise the guest runs, and reports MachineAltered",
+            ),
+            None => Outcome::pass(format!(
+                "{} objects are admitted in {}",
+                objects.len(),
+                self.desired.identity.namespace
+            )),
+        })
+    }
+
+    fn shortfall(&self, vm: &DynamicObject) -> Option<String> {
+        let pool = self
+            .desired
+            .pool(vm.labels().get(guestcluster_api::labels::POOL)?)?;
+        let spec = from_value(vm.data.pointer("/spec/template/spec")?.clone()).ok()?;
+        let shortfall = Guarantees::of(&spec).shortfall(pool)?;
+        Some(format!(
+            "after a webhook, a VM of pool {} {shortfall}",
+            pool.name
+        ))
+    }
+
+    /// Returns the object as it would be stored, or why admission refuses it.
+    async fn try_create(&self, object: &Value) -> Read<Result<DynamicObject, String>> {
+        let [version, kind] =
+            ["apiVersion", "kind"].map(|key| object[key].as_str().unwrap_or_default());
+        let namespace = &self.desired.identity.namespace;
+        let attempt = async {
+            // RBAC and admission both answer 403.
+            let group = version.split_once('/').unwrap_or_default().0;
+            let resource = format!("{}s", kind.to_lowercase());
+            let attributes = json!({ "verb": "create", "group": group, "resource": resource, "namespace": namespace });
+            let review: SelfSubjectAccessReview =
+                from_value(json!({ "spec": { "resourceAttributes": attributes } }))?;
+            let review = Api::all(self.client.clone())
+                .create(&PostParams::default(), &review)
+                .await?;
+            anyhow::ensure!(
+                review.status.is_some_and(|status| status.allowed),
+                "you may not create it"
+            );
+            let params = PostParams {
+                dry_run: true,
+                ..PostParams::default()
+            };
+            match dynamic(self.client, Some(namespace), (version, kind))
+                .create(&params, &from_value(object.clone())?)
+                .await
+            {
+                Err(kube::Error::Api(status)) if status.code < 429 => {
+                    Ok(Err(format!("a {kind} is refused: {}", status.message)))
+                }
+                admitted => Ok(Ok(admitted?)),
+            }
+        };
+        attempt.await.map_err(|error| {
+            Unknown::new(format!("cannot try a {kind}: {error}"), ASK_ADMINISTRATOR)
+        })
+    }
+}
+
+/// Sets a flag, unless the user did.
+type Adjust = fn(&mut Shape) -> bool;
+
+/// For sites that use all of 10.0.0.0/8, as Cilium does by default.
+const OTHER_CIDRS: [(&str, Adjust); 2] = [
+    ("--pod-cidr=172.26.0.0/16", |shape| {
+        set(&mut shape.pod_cidr, "172.26.0.0/16")
+    }),
+    ("--service-cidr=172.27.0.0/16", |shape| {
+        set(&mut shape.service_cidr, "172.27.0.0/16")
+    }),
+];
+
+/// What makes a guest smaller, in the order in which it is tried.
+const SMALLER: [(&str, Adjust); 4] = [
+    ("--profile=Lab", |shape| set(&mut shape.profile, "Lab")),
+    ("--topology=Converged", |shape| {
+        set(&mut shape.topology, "Converged")
+    }),
+    ("--cpu=2", |shape| set(&mut shape.cpu, 2_u32)),
+    ("--memory=4Gi", |shape| set(&mut shape.memory, "4Gi")),
+];
+
+fn set<T>(flag: &mut Option<T>, value: impl Into<T>) -> bool {
+    flag.is_none() && flag.replace(value.into()).is_none()
+}
