@@ -49,6 +49,9 @@ enum Task {
         kubevirt: bool,
         #[command(flatten)]
         real: RealHostOptions,
+        /// Model this platform.
+        #[arg(long, conflicts_with = "kubevirt", value_parser = guestcluster_infra::sites::Site::names())]
+        site: Option<String>,
         /// Fake the machines: VMIs report Running once scheduled, without booting.
         #[arg(long, alias = "paper")]
         fake_vms: bool,
@@ -124,6 +127,7 @@ async fn perform(project: &Project, Options { name, verb: task }: Options) -> Re
             hosts,
             kubevirt,
             real,
+            site,
             fake_vms,
             delays,
             operator,
@@ -136,6 +140,7 @@ async fn perform(project: &Project, Options { name, verb: task }: Options) -> Re
                 name,
                 hosts: hosts.unwrap_or(defaults.hosts),
                 fake_vms,
+                site,
                 delays: Delays::new(delays),
                 upgrades,
                 operator_binary,

@@ -10,6 +10,7 @@ use kube::Client;
 use crate::addresses::{API_PORT, KUBERNETES_SERVICE, POD_CIDR, ROUTER, SERVICE_CIDR};
 use crate::hosts::Host;
 use crate::identity::{Identity, Tokens};
+use crate::options::RunnerOptions;
 use crate::pki::{Ca, api_server_sans, service_account_keys};
 use crate::process::{ProcessSpec, Supervisor};
 use crate::real_hosts::registry::REGISTRY;
@@ -39,8 +40,8 @@ rules:
 pub struct ControlPlane<'a> {
     /// The run directory.
     pub run: &'a RunDir,
-    /// Directory of the binaries.
-    pub bin_dir: &'a Path,
+    /// The binaries and the site.
+    pub options: &'a RunnerOptions,
     /// The run's CA.
     pub ca: &'a Ca,
     /// The bearer tokens of the run.
@@ -141,7 +142,7 @@ impl ControlPlane<'_> {
     fn start(&self, name: &'static str, arguments: Vec<String>) -> anyhow::Result<()> {
         self.supervisor.start(ProcessSpec {
             name,
-            executable: self.bin_dir.join(name),
+            executable: self.options.binary(name),
             arguments,
             log: self.run.logs().join(format!("{name}.log")),
         })
@@ -176,6 +177,8 @@ impl ControlPlane<'_> {
         );
         std::fs::write(&policy, AUDIT_POLICY)?;
         std::fs::write(&tokens, self.tokens.auth_file())?;
+        let mut plugins = self.options.site.admission_plugins.clone();
+        plugins.push("OwnerReferencesPermissionEnforcement".to_owned());
         let ca = path_string(&issuer.file());
         Ok(flags(&[
             ("etcd-servers", "http://127.0.0.1:2379"),
@@ -186,6 +189,7 @@ impl ControlPlane<'_> {
             ("client-ca-file", &ca),
             ("token-auth-file", &path_string(&tokens)),
             ("authorization-mode", "RBAC"),
+            ("enable-admission-plugins", &plugins.join(",")),
             ("allow-privileged", "true"),
             ("service-cluster-ip-range", SERVICE_CIDR),
             ("service-account-issuer", "https://kubernetes.default.svc"),

@@ -165,7 +165,11 @@ impl Hosts {
 /// Runs all components of a host. Dropping the future simulates a power loss.
 async fn run_host(host: Arc<Host>, ctx: Arc<InfraContext>, tls: ServerTls) {
     tokio::join!(
-        kubelet_heartbeat(&host, &ctx.clients.kubelet),
+        kubelet_heartbeat(
+            &host,
+            &ctx.clients.kubelet,
+            ctx.options.site.os_image.as_deref()
+        ),
         handler_heartbeat(&host, &ctx.clients.handler),
         kubelet::server::serve(host.clone(), ctx.clone(), tls),
         kubelet::run(host.clone(), ctx.clone()),
@@ -173,7 +177,7 @@ async fn run_host(host: Arc<Host>, ctx: Arc<InfraContext>, tls: ServerTls) {
     );
 }
 
-async fn kubelet_heartbeat(host: &Host, client: &Client) {
+async fn kubelet_heartbeat(host: &Host, client: &Client, os_image: Option<&str>) {
     let leases: Api<Lease> = Api::namespaced(client.clone(), "kube-node-lease");
     let nodes: Api<Node> = Api::all(client.clone());
     let booted = Timestamp::now();
@@ -196,7 +200,7 @@ async fn kubelet_heartbeat(host: &Host, client: &Client) {
             .await
             .map(drop);
         let reported = if renewals.is_multiple_of(RENEWALS_PER_STATUS) {
-            let status = node_status(host, booted);
+            let status = node_status(host, booted, os_image);
             let patch = Patch::Strategic(status);
             nodes
                 .patch_status(&host.name, &PatchParams::default(), &patch)
@@ -217,7 +221,7 @@ async fn kubelet_heartbeat(host: &Host, client: &Client) {
     }
 }
 
-fn node_status(host: &Host, booted: Timestamp) -> Value {
+fn node_status(host: &Host, booted: Timestamp, os_image: Option<&str>) -> Value {
     let condition = |kind: &str, status: &str, reason: &str| {
         json!({
             "type": kind, "status": status, "reason": reason,
@@ -234,7 +238,7 @@ fn node_status(host: &Host, booted: Timestamp) -> Value {
         "daemonEndpoints": {"kubeletEndpoint": {"Port": KUBELET_PORT}},
         "nodeInfo": {
             "kubeletVersion": KUBERNETES_VERSION, "operatingSystem": "linux", "architecture": "amd64",
-            "osImage": "local infrastructure", "containerRuntimeVersion": "fake://1",
+            "osImage": os_image.unwrap_or("local infrastructure"), "containerRuntimeVersion": "fake://1",
             "kernelVersion": "", "kubeProxyVersion": "",
             "machineID": host.name, "systemUUID": host.name, "bootID": booted.to_string(),
         },

@@ -14,7 +14,6 @@ use crate::kubectl::{APPLY, Kubectl};
 use crate::pki::Ca;
 use crate::process::{ProcessSpec, Supervisor, run};
 use crate::run_dir::RunDir;
-use crate::tools::KUBEVIRT_VERSION;
 
 /// virt-api's process name in the supervisor.
 pub const VIRT_API: &str = "virt-api";
@@ -66,7 +65,7 @@ impl KubeVirt<'_> {
     }
 
     /// Installs KubeVirt's RBAC and the objects that its components read at start-up.
-    pub async fn install_objects(&self) -> anyhow::Result<()> {
+    pub async fn install_objects(&self, version: &str) -> anyhow::Result<()> {
         let namespaces = ["kube-system", "kubevirt", "cdi"].map(namespace);
         self.kubectl.apply(namespaces.into()).await?;
         let mut objects = static_objects();
@@ -82,9 +81,9 @@ impl KubeVirt<'_> {
         let status = json!({"status": {
             "phase": "Deployed",
             "defaultArchitecture": "amd64",
-            "observedKubeVirtVersion": KUBEVIRT_VERSION,
-            "targetKubeVirtVersion": KUBEVIRT_VERSION,
-            "operatorVersion": KUBEVIRT_VERSION,
+            "observedKubeVirtVersion": version,
+            "targetKubeVirtVersion": version,
+            "operatorVersion": version,
         }})
         .to_string();
         let patch = [

@@ -35,6 +35,7 @@ pub mod real_hosts;
 pub mod run_dir;
 pub mod runner;
 pub mod servers;
+pub mod sites;
 pub mod static_binary;
 pub mod status;
 pub mod storage;

@@ -6,13 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Service;
-use kube::api::{Patch, PatchParams};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
 use crate::addresses;
 use crate::context::InfraContext;
 use crate::informer::{Change, Informer};
+use crate::options::RunnerOptions;
+use crate::sites::Allocator;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -64,10 +67,12 @@ pub async fn run(ctx: Arc<InfraContext>) {
                 }
             },
             Ok(()) = muted.changed() => services.list(|_| true),
-            () = tokio::time::sleep(RETRY_INTERVAL), if failed => services.list(|_| true),
+            () = tokio::time::sleep(RETRY_INTERVAL), if failed => {
+                failed = false;
+                services.list(|_| true)
+            }
             else => return,
         };
-        failed = false;
         for service in waiting {
             if needs_ip(&service) && !is_muted(&service, &muted.borrow()) {
                 failed |= !assign_ip(&ctx, &service, &mut pool).await;
@@ -78,27 +83,69 @@ pub async fn run(ctx: Arc<InfraContext>) {
     }
 }
 
-async fn assign_ip(ctx: &InfraContext, service: &Service, pool: &mut IpPool) -> bool {
+/// Returns the Service's addresses, or `None` while it must wait.
+fn addresses_of(
+    options: &RunnerOptions,
+    service: &Service,
+    pool: &mut IpPool,
+) -> Option<Vec<Ipv4Addr>> {
     let uid = service.uid().unwrap_or_default();
-    let requested = service
-        .spec
-        .as_ref()
-        .and_then(|spec| spec.load_balancer_ip.as_ref());
-    if requested.is_some_and(|address| pool.reserve(&uid, address).is_none()) {
+    let annotated = service.annotations().get("kube-vip.io/loadbalancerIPs");
+    let requested = annotated.or(service.spec.as_ref()?.load_balancer_ip.as_ref());
+    match (options.site.allocator, requested) {
+        (Allocator::Hosts, _) => Some(
+            (1..=options.hosts)
+                .map(addresses::kubelet)
+                .chain([addresses::ROUTER])
+                .collect(),
+        ),
+        (_, Some(address)) => Some(vec![pool.reserve(&uid, address)?]),
+        (Allocator::OnRequest, None) => None,
+        (Allocator::Pool, None) => Some(vec![pool.allocate(&uid)?]),
+    }
+}
+
+/// Returns whether kube-vip v1.2 would serve it.
+async fn has_backend_or_waiver(ctx: &InfraContext, service: &Service) -> Option<bool> {
+    let waiver = service
+        .annotations()
+        .get("kube-vip.io/allow-reconcile-without-endpoints");
+    if waiver.is_some_and(|value| value == "true")
+        && service.spec.as_ref()?.external_traffic_policy.as_ref()? == "Cluster"
+    {
+        return Some(true);
+    }
+    let slices = Api::<EndpointSlice>::namespaced(ctx.clients.admin.clone(), &service.namespace()?);
+    let own = ListParams::default().labels(&format!(
+        "kubernetes.io/service-name={}",
+        service.name_any()
+    ));
+    let slices = json!(slices.list(&own).await.ok()?.items);
+    let mut endpoints = slices
+        .as_array()?
+        .iter()
+        .filter_map(|slice| slice["endpoints"].as_array())
+        .flatten();
+    Some(endpoints.any(|endpoint| endpoint["conditions"]["ready"] == true))
+}
+
+async fn assign_ip(ctx: &InfraContext, service: &Service, pool: &mut IpPool) -> bool {
+    if ctx.options.site.address_needs_backend
+        && has_backend_or_waiver(ctx, service).await != Some(true)
+    {
         return false;
     }
-    let Some(address) = pool.allocate(&uid) else {
-        tracing::warn!(
-            service = service.name_any(),
-            "every load balancer address is in use"
-        );
-        return true;
+    let Some(addresses) = addresses_of(&ctx.options, service, pool) else {
+        return false;
     };
     let api: Api<Service> = Api::namespaced(
         ctx.clients.load_balancer.clone(),
         &service.namespace().unwrap_or_default(),
     );
-    let ingress = json!([{"ip": address.to_string(), "ipMode": "VIP"}]);
+    let ingress = addresses
+        .iter()
+        .map(|ip| json!({"ip": ip, "ipMode": "VIP"}))
+        .collect::<Vec<_>>();
     let patch = Patch::Merge(json!({"status": {"loadBalancer": {"ingress": ingress}}}));
     match api
         .patch_status(&service.name_any(), &PatchParams::default(), &patch)

@@ -10,6 +10,7 @@ use crate::addresses::MAX_HOSTS;
 use crate::node_image::NodeImage;
 use crate::real_hosts::{Accelerator, RealHosts};
 use crate::run_dir::RunDir;
+use crate::sites::Site;
 
 /// Waits that stand in for real hardware. They cost no CPU time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +51,11 @@ pub struct RunnerOptions {
     pub delays: Delays,
     /// Directory of the binaries.
     pub programs: PathBuf,
+    /// The platform that it models.
+    #[serde(default)]
+    pub site: Site,
+    /// Directory of the site's own control-plane binaries.
+    pub site_programs: Option<PathBuf>,
     /// Directory of the CDI CRDs.
     pub cdi_crds: PathBuf,
     /// Node image with the infrastructure's Kubernetes version; `None` with fake VMs.
@@ -118,6 +124,8 @@ impl RunnerOptions {
 
     /// Returns the path of a binary.
     pub fn binary(&self, name: &str) -> PathBuf {
-        self.programs.join(name)
+        let own = self.site_programs.as_ref().map(|dir| dir.join(name));
+        own.filter(|path| path.exists())
+            .unwrap_or_else(|| self.programs.join(name))
     }
 }

@@ -26,6 +26,7 @@ use crate::options::{Delays, RunnerOptions};
 use crate::progress::{Progress, Step};
 use crate::real_hosts::{RealHostOptions, Upstream};
 use crate::run_dir::RunDir;
+use crate::sites::Site;
 use crate::status::StatusReport;
 use crate::tools::{ClusterApi, Release};
 use crate::{disk_space, host_packages, node_image, static_binary, tools};
@@ -48,6 +49,8 @@ pub struct UpOptions {
     pub delays: Delays,
     /// Also build the node image of the next minor version, for upgrades.
     pub upgrades: bool,
+    /// The name of a site profile, for fake hosts.
+    pub site: Option<String>,
     /// Use real hosts, which run all of KubeVirt.
     pub real: Option<RealHostOptions>,
     /// The static binary that Pods of the operator's image run; can be set later.
@@ -64,6 +67,7 @@ impl UpOptions {
             fake_vms: false,
             delays: Delays::default(),
             upgrades: false,
+            site: None,
             real,
             operator_binary: None,
         }
@@ -261,6 +265,10 @@ pub fn prepare(options: UpOptions, progress: &Progress) -> anyhow::Result<Runner
     if let Some(images) = options.real.as_ref().and_then(|real| real.images.as_ref()) {
         Upstream::open(images)?;
     }
+    let site = options
+        .site
+        .as_deref()
+        .map_or_else(|| Ok(Site::default()), Site::load)?;
     let tools = tools::ensure(progress)?;
     let built = |release, enabled: bool| {
         let built = enabled.then(|| node_image::ensure(release, progress));
@@ -295,6 +303,8 @@ pub fn prepare(options: UpOptions, progress: &Progress) -> anyhow::Result<Runner
         fake_vms: options.fake_vms,
         delays: options.delays,
         programs: tools.binaries.bin,
+        site_programs: site.control_plane(progress)?,
+        site,
         cdi_crds: tools.cdi_crds,
         image,
         next_image,

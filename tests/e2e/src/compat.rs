@@ -5,6 +5,7 @@ pub(crate) mod baked;
 mod edits;
 pub(crate) mod hibernated;
 pub mod release;
+pub(crate) mod windows;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -117,13 +118,7 @@ async fn upgrade(env: &TestEnv, flags: &[&str]) -> anyhow::Result<()> {
         || async {
             let images = ["-n", SYSTEM, "get", "pods", "-o", "jsonpath={..image}"];
             let images = env.kubectl(&images).await?;
-            let releases = [
-                release::FIRST,
-                release::SECOND,
-                release::THIRD,
-                release::FOURTH,
-            ];
-            let is_old = releases.iter().any(|commit| images.contains(commit));
+            let is_old = release::ALL.iter().any(|commit| images.contains(commit));
             Ok((!is_old).then_some(()))
         },
     )

@@ -46,6 +46,9 @@ pub fn all() -> Vec<Group> {
             .installs_operator()
             .prepare(crate::compat::baked::prepare)
             .timeout(20),
+        Group::new("compat-windows", crate::compat::windows::scenarios)
+            .installs_operator()
+            .prepare(crate::compat::windows::prepare),
         Group::new("dist", crate::dist::scenarios)
             .installs_operator()
             .prepare(crate::dist::prepare),
@@ -100,6 +103,9 @@ pub fn all() -> Vec<Group> {
             .installs_operator()
             .prepare(crate::first_day::prepare)
             .timeout(20),
+        Group::new("sites", crate::sites::scenarios)
+            .installs_operator()
+            .rig(|options| (options.hosts, options.fake_vms) = (4, true)),
         Group::new("cilium", crate::cilium::scenarios)
             .installs_operator()
             .prepare(crate::cilium::prepare)

@@ -38,6 +38,7 @@ mod security;
 pub mod sequences;
 pub mod services;
 pub mod settings;
+mod sites;
 pub mod smoke;
 pub mod suite;
 pub mod wait;

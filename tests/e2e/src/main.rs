@@ -57,7 +57,7 @@ async fn main() -> anyhow::Result<ExitCode> {
             println!("{name}");
         }
     } else if let [infra, group] = arguments.inside.as_slice() {
-        let group = groups.iter().find(|known| known.name == group);
+        let group = groups.iter().find(|known| known.id() == *group);
         let infra = Infra::open(infra).await?;
         let file = outcome_file(&infra);
         let backend = Backend::Local(Box::new(infra));
@@ -124,7 +124,7 @@ async fn enter(group: &Group, options: &UpOptions) -> anyhow::Result<Outcome> {
     let infra = up(options.clone(), &Progress::detect()).await?;
     let status = infra
         .command(std::env::current_exe()?)
-        .args(["--inside", &options.name, group.name])
+        .args(["--inside", &options.name, &group.id()])
         .args(std::env::args_os().skip(1))
         .status()
         .context("cannot enter the infrastructure's network")?;

@@ -38,6 +38,7 @@ enum Needs {
 }
 
 /// One end-to-end test.
+#[derive(Clone)]
 pub struct Scenario {
     /// Name within its group.
     pub name: &'static str,
@@ -45,6 +46,7 @@ pub struct Scenario {
     is_prerequisite: bool,
     is_long: bool,
     upgrades: bool,
+    site: Option<&'static str>,
     run: ScenarioFn,
 }
 
@@ -57,6 +59,7 @@ impl Scenario {
             is_prerequisite: false,
             is_long: false,
             upgrades: false,
+            site: None,
             run,
         }
     }
@@ -115,6 +118,13 @@ impl Scenario {
     pub const fn upgrades(mut self) -> Self {
         self.upgrades = true;
         self
+    }
+
+    /// Runs on an infrastructure of its own, with the site profile of its name.
+    #[must_use]
+    pub const fn site(mut self) -> Self {
+        self.site = Some(self.name);
+        self.faults()
     }
 
     /// Skips the rest of the group if this scenario fails.
@@ -183,7 +193,7 @@ pub fn select(names: &[String], full: bool) -> anyhow::Result<Vec<Group>> {
         "all scenarios of {} take long: add --full, or name one; see --list --full",
         names.join(" and ")
     );
-    Ok(groups)
+    Ok(groups.iter().flat_map(Group::split_by_site).collect())
 }
 
 /// Results of the scenarios so far.

@@ -129,6 +129,9 @@ impl Objects {
             ("POST", None, _) => self.create(&target, request),
             ("POST", Some(name), Some("eviction")) => self.evict(&target, name, request),
             ("PATCH", Some(name), None) => self.patch(&target, name, request),
+            ("PATCH", Some(name), Some("status")) if target.resource == "services" => {
+                self.patch(&target, name, request)
+            }
             ("DELETE", Some(name), None) => self.delete(&target, name, &request.body),
             _ => Reply::error(405, "MethodNotAllowed", "not supported by the fake guest"),
         };

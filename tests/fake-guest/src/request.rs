@@ -122,7 +122,7 @@ impl ResourcePath {
     }
 }
 
-const KINDS: [(&str, &str); 11] = [
+const KINDS: [(&str, &str); 12] = [
     ("clusterrolebindings", "ClusterRoleBinding"),
     ("clusterroles", "ClusterRole"),
     ("configmaps", "ConfigMap"),
@@ -134,6 +134,7 @@ const KINDS: [(&str, &str); 11] = [
     ("replicasets", "ReplicaSet"),
     ("secrets", "Secret"),
     ("serviceaccounts", "ServiceAccount"),
+    ("services", "Service"),
 ];
 
 /// Percent-decoding, with `+` for a space.

@@ -78,7 +78,7 @@ async fn serve_connection(stream: TcpStream, port: u16, shared: Arc<Shared>) -> 
             let response = response.map(|text| {
                 Full::new(Bytes::from(rewrite.map(|edit| edit(&text)).unwrap_or(text)))
             });
-            // The operator watches only Services, and a fake guest has none to report.
+            // The operator watches only Services, and also finds their changes by listing.
             Ok::<_, ConnectionClosed>(if is_watch && response.status().is_success() {
                 response.map(|_| StreamBody::new(futures::stream::pending()).boxed())
             } else {

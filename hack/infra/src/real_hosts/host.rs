@@ -45,7 +45,7 @@ impl Booter<'_> {
         fs::create_dir_all(run.disks())?;
         let mut shared = vec![
             run.disks(),
-            self.control_plane.bin_dir.to_owned(),
+            self.control_plane.options.programs.clone(),
             "/dev/net/tun".into(),
         ];
         if self.real.accelerator == Accelerator::Kvm {
@@ -82,7 +82,11 @@ impl Booter<'_> {
     fn bridge_files(&self, host: &Host, kubeconfig: String) -> [(&'static str, String); 5] {
         let proxy_unit = format!(
             "[Service]\nExecStart={} --config=/etc/kubernetes/kube-proxy.yaml\nRestart=always\n",
-            self.control_plane.bin_dir.join("kube-proxy").display()
+            self.control_plane
+                .options
+                .programs
+                .join("kube-proxy")
+                .display()
         );
         [
             (PROXY_KUBECONFIG, kubeconfig),

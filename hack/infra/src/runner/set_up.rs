@@ -42,7 +42,7 @@ impl SetUp {
         let supervisor = Supervisor::default();
         let control_plane = ControlPlane {
             run: &self.run,
-            bin_dir: &self.options.programs,
+            options: &self.options,
             ca: &ca,
             tokens: &tokens,
             supervisor: &supervisor,
@@ -102,7 +102,9 @@ impl SetUp {
             kubectl: &kubectl,
         };
         kubevirt.install_crds().await?;
-        kubevirt.install_objects().await?;
+        kubevirt
+            .install_objects(self.options.site.kubevirt_version())
+            .await?;
 
         self.step("hosts");
         kubectl
@@ -111,6 +113,7 @@ impl SetUp {
         control_plane.start_proxy(hosts)?;
         let ctx = self.context(network, clients)?;
         storage::start(ctx.clone(), control_plane.ca, &kubectl).await?;
+        self.options.site.install(&kubectl, hosts).await?;
 
         self.step("KubeVirt");
         kubevirt.start().await?;

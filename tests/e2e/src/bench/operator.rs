@@ -40,7 +40,7 @@ pub(super) async fn max_metric(env: &TestEnv, metric: &str) -> anyhow::Result<f6
     largest.with_context(|| format!("no operator Pod exports {metric}"))
 }
 
-pub(super) async fn scrape(address: &str) -> anyhow::Result<String> {
+pub(crate) async fn scrape(address: &str) -> anyhow::Result<String> {
     let client = Client::builder(TokioExecutor::new()).build_http::<Empty<hyper::body::Bytes>>();
     let url = format!("http://{address}/metrics").parse()?;
     let body = client.get(url).await?.into_body().collect().await?;

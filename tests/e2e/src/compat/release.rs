@@ -13,6 +13,8 @@ pub(super) const FIRST: &str = "c488068";
 pub(super) const SECOND: &str = "0ab9767";
 pub(super) const THIRD: &str = "e36c536";
 pub(super) const FOURTH: &str = "8f77208";
+pub(super) const FIFTH: &str = "8df3e22";
+pub(super) const ALL: [&str; 5] = [FIRST, SECOND, THIRD, FOURTH, FIFTH];
 /// Name of the package, its binary and its chart.
 const OPERATOR: &str = "guestcluster-operator";
 

@@ -69,12 +69,31 @@ impl Group {
         self.scenarios.iter().any(|scenario| scenario.upgrades)
     }
 
+    /// Returns one group for each site profile that its scenarios need.
+    pub(super) fn split_by_site(&self) -> impl Iterator<Item = Self> {
+        let runs = self.scenarios.chunk_by(|a, b| a.site == b.site);
+        runs.map(|scenarios| Self {
+            scenarios: scenarios.to_vec(),
+            ..*self
+        })
+    }
+
+    fn site(&self) -> Option<&'static str> {
+        self.scenarios.first()?.site
+    }
+
+    /// Identifies it among the selected groups.
+    pub fn id(&self) -> String {
+        self.names().next().unwrap_or_default()
+    }
+
     /// Options of the group's dedicated infrastructure, or `None` if it uses the shared one.
     pub fn dedicated(&self, shared: &UpOptions) -> Option<UpOptions> {
         let mut options = UpOptions {
             // Names are limited to 12 characters.
             name: format!("{:.8}-own", shared.name),
             upgrades: self.needs_upgrades(),
+            site: self.site().map(str::to_owned),
             ..shared.clone()
         };
         if let Some(change) = self.rig {
