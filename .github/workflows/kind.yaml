@@ -15,7 +15,19 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
+  # Before the build, which takes up to two hours.
+  runner:
+    runs-on: ${{ vars.KIND_RUNNER || 'ubuntu-24.04' }}
+    timeout-minutes: 5
+    steps:
+      - run: |
+          if [ "$(nproc)" -lt 4 ]; then
+            echo "::error::The guest needs 4 CPUs: name a larger runner in the variable KIND_RUNNER"
+            exit 1
+          fi
+
   build:
+    needs: runner
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     # The node image is built on Debian, as root, with mounts and chroot.

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# On the cluster of up.sh: installs the operator, creates a guest, restarts its VMs and deletes it.
+# On the cluster of up.sh: installs the operator, and takes a guest through restarts and a drain.
 set -euo pipefail
 here=$(dirname "${BASH_SOURCE[0]}")
 # shellcheck source-path=SCRIPTDIR source=common.sh
@@ -9,7 +9,7 @@ here=$(dirname "${BASH_SOURCE[0]}")
 dist=$1 archive=${2:-}
 [ -f "$dist/SHA256SUMS" ] || die "$dist is not the output of 'cargo xtask dist'"
 [ -z "$archive" ] || [ -f "$archive" ] || die "$archive does not exist; build it with 'cargo xtask image'"
-require docker kind kubectl helm
+require docker kind kubectl helm curl
 guest_kubeconfig=$(mktemp)
 trap 'rm -f "$guest_kubeconfig"' EXIT
 
@@ -25,6 +25,12 @@ boot_id() {
 has_rebooted() {
   local current
   current=$(boot_id "$1") && [ "$current" != "$2" ]
+}
+
+serves_page() {
+  local address
+  address=$(guest get service hello -o 'jsonpath={.status.loadBalancer.ingress[0].ip}') &&
+    [[ -n $address && $(curl -fsS --noproxy '*' --max-time 5 "http://$address") == Hello* ]]
 }
 
 manifest() {
@@ -66,6 +72,20 @@ for node in $nodes; do
 done
 kubectl -n tenant-a wait "guestcluster/$name" --for=condition=Ready --timeout=10m
 guest get configmap survives-restart
+
+kubectl -n tenant-a patch "guestcluster/$name" --type=merge -p '{"spec":{"loadBalancers":{"enabled":true}}}'
+guest apply -f "$here/../../examples/apps/hello.yaml"
+retry serves_page
+
+# Disks are local to their host, so the worker waits for the uncordon.
+worker=$(guest get pods -l app=hello -o 'jsonpath={.items[0].spec.nodeName}')
+host=$(kubectl -n tenant-a get vmi "$worker" -o 'jsonpath={.status.nodeName}')
+before=$(boot_id "$worker")
+kubectl drain "$host" --pod-selector="guestcluster.dev/machine=$worker" --delete-emptydir-data --timeout=10m
+kubectl uncordon "$host"
+retry has_rebooted "$worker" "$before"
+kubectl -n tenant-a wait "guestcluster/$name" --for=condition=Ready --timeout=10m
+retry serves_page
 
 kubectl -n tenant-a delete "guestcluster/$name" --timeout=10m
 echo "Passed.${archive:+ For more guests, use spec.image.registry: $image}"

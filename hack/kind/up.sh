@@ -13,6 +13,7 @@ metallb=${METALLB_VERSION:-v0.15.2}
 
 check_host() {
   require docker kind kubectl curl
+  (($(nproc) >= 4)) || die "the guest needs 4 CPUs, and this machine has $(nproc)"
   [ -d /proc/sys/net/bridge ] || die "flannel needs a kernel module: sudo modprobe br_netfilter"
   [ "$(cat /proc/sys/fs/inotify/max_user_instances)" -ge 512 ] ||
     die "five nodes need more inotify instances: sudo sysctl fs.inotify.max_user_instances=1024"
