@@ -110,6 +110,7 @@ fn evaluate(cluster: &Snapshot, guest: &PlannedGuest) -> Vec<Finding> {
         ("kubernetes", components::kubernetes(cluster)),
         ("kubevirt", components::kubevirt(cluster)),
         ("vm-updates", components::workload_updates(cluster)),
+        ("migrations", components::migrations(cluster)),
         ("cdi", components::cdi(cluster)),
         ("operator", components::operator(cluster)),
         ("hosts", hosts::schedulable(cluster, &guest.shape)),

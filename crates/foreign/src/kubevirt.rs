@@ -295,6 +295,9 @@ pub struct VirtualMachineInstanceMigrationStatus {
     /// `Pending`, `Scheduling`, `Running`, …, then `Succeeded` or `Failed`. Initially absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<String>,
+    /// When it entered each phase.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub phase_transition_timestamps: Vec<PhaseTransition>,
 }
 
 /// Spec of a cluster-scoped MigrationPolicy. The operator never reads its fields.

@@ -37,6 +37,7 @@ pub fn migration_scenarios() -> Vec<Scenario> {
     vec![
         scenario!(vm_migration::migrate_vm, faults),
         scenario!(vm_migration::failed_migration, faults),
+        scenario!(live_migration::queued_migration, faults),
         scenario!(masquerade::masquerade_guest, faults),
     ]
 }

@@ -28,6 +28,8 @@ fn endpoint(world: &World) -> (String, i32) {
     (endpoint.host, endpoint.port)
 }
 
+const EARLY_ADDRESS: &str = "kube-vip.io/allow-reconcile-without-endpoints";
+
 #[test]
 fn only_a_new_service_of_an_ipv4_cluster_requests_ipv4() {
     for (cidrs, expected) in [
@@ -328,16 +330,10 @@ fn removes_annotation_that_left_the_template() {
             .annotations
             .clone_from(&annotations);
         world.step();
-        assert_eq!(
-            world
-                .observed
-                .service
-                .as_ref()
-                .unwrap()
-                .metadata
-                .annotations,
-            annotations
-        );
+        let mut expected = annotations.unwrap_or_default();
+        expected.insert(EARLY_ADDRESS.to_owned(), "true".to_owned());
+        let service = world.observed.service.as_ref().unwrap();
+        assert_eq!(service.metadata.annotations, Some(expected));
     }
 }
 
@@ -373,7 +369,7 @@ fn a_load_balancer_takes_no_port_of_the_hosts_and_needs_no_backend() {
     world.observed.load_balancing = plain;
     world.step();
     assert_eq!(
-        world.applied["metadata"]["annotations"]["kube-vip.io/allow-reconcile-without-endpoints"],
+        world.applied["metadata"]["annotations"][EARLY_ADDRESS],
         "true"
     );
 }

@@ -57,6 +57,17 @@ cases:
         - spec: {configuration: {developerConfiguration: {featureGates: [ExpandDisks]}}}
           status: {phase: Deployed, observedKubeVirtVersion: 1.7.4-150700.3.24.2}
     expect: {kubevirt: [warn, untested]}
+  a migration network:
+    given:
+      kubevirts: &migrating
+        - metadata: {namespace: kubevirt}
+          spec: {configuration: {migrations: {network: fast, parallelOutboundMigrationsPerNode: 4}}}
+          status: *deployed
+      fast: {metadata: {name: fast}}
+    expect: {migrations: [pass, 4 at a time, 5 in all, kubevirt/fast]}
+  its attachment is missing:
+    given: {kubevirts: *migrating, fast: 404}
+    expect: {migrations: [fail, kubevirt/fast]}
   KubeVirt updates its VMs:
     given: {kubevirts: [{spec: {workloadUpdateStrategy: {workloadUpdateMethods: [LiveMigrate, Evict]}}, status: *deployed}]}
     expect: {vm-updates: [warn, maintenance window, several etcd members]}

@@ -95,6 +95,27 @@ pub fn workload_updates(cluster: &Snapshot) -> Read<Outcome> {
     })
 }
 
+pub fn migrations(cluster: &Snapshot) -> Read<Outcome> {
+    let settings = &super::hosts::kubevirt(cluster)?["spec"]["configuration"]["migrations"];
+    let limits = format!(
+        "{} at a time from a host, and {} in all",
+        settings["parallelOutboundMigrationsPerNode"]
+            .as_u64()
+            .unwrap_or(2),
+        settings["parallelMigrationsPerCluster"]
+            .as_u64()
+            .unwrap_or(5)
+    );
+    Ok(match cluster.migration_network.as_ref()? {
+        None => Outcome::pass(format!("{limits}, over the pod network")),
+        Some((name, true)) => Outcome::pass(format!("{limits}, over {name}")),
+        Some((name, false)) => Outcome::fail(
+            format!("virt-handler cannot start without the NetworkAttachmentDefinition {name}"),
+            "create it, or remove spec.configuration.migrations.network from the KubeVirt object",
+        ),
+    })
+}
+
 pub fn cdi(cluster: &Snapshot) -> Read<Outcome> {
     let required = "CDI v1.65 or later";
     let cdi = cluster.cdis.as_ref()?.first();

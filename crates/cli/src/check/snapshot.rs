@@ -3,6 +3,7 @@
 use anyhow::anyhow;
 use guestcluster_api::labels;
 use guestcluster_foreign::core::HostNode;
+use guestcluster_foreign::multus::NetworkAttachmentDefinition;
 use guestcluster_operator::cache::load_balancing;
 use guestcluster_planner::desired::Settings;
 use guestcluster_planner::load_balancers::Limits;
@@ -29,6 +30,8 @@ pub struct Snapshot {
     api_groups: Read<Vec<String>>,
     pub nodes: Read<Vec<HostNode>>,
     pub kubevirts: Objects,
+    /// The attachment of KubeVirt's migration network, and whether it exists.
+    pub migration_network: Read<Option<(String, bool)>>,
     pub cdis: Objects,
     /// Deployments of the operator.
     pub operators: Objects,
@@ -118,13 +121,15 @@ impl Snapshot {
         let operator = all().labels(OPERATOR);
         let cilium = all().fields("metadata.name=cilium-config");
         let load_balancer = all().fields(load_balancing::SELECTOR);
+        let kubevirts = read("kubevirt.io/v1", "KubeVirt", all()).await;
         let groups = client.list_api_groups().await;
         let groups = groups.map(|list| list.groups.into_iter().map(|group| group.name).collect());
         Ok(Self {
             version,
             api_groups: classify("apis", groups),
             nodes: classify("nodes", list(Api::all(client.clone()), None).await),
-            kubevirts: read("kubevirt.io/v1", "KubeVirt", all()).await,
+            migration_network: migration_network(client, &kubevirts).await,
+            kubevirts,
             cdis: read("cdi.kubevirt.io/v1beta1", "CDI", all()).await,
             operators: read("apps/v1", "Deployment", operator).await,
             storage_classes: read("storage.k8s.io/v1", "StorageClass", all()).await,
@@ -156,6 +161,26 @@ pub fn flag_values<'a>(deployments: &'a [DynamicObject], prefix: &str) -> Vec<&'
         .flat_map(|container| items(&container["args"]))
         .filter_map(|argument| argument.as_str()?.strip_prefix(prefix))
         .collect()
+}
+
+async fn migration_network(client: &Client, kubevirts: &Objects) -> Read<Option<(String, bool)>> {
+    let reference = kubevirts.as_ref()?.first().and_then(|kubevirt| {
+        let network = kubevirt.data["spec"]["configuration"]["migrations"]["network"].as_str()?;
+        network
+            .split_once('/')
+            .or(Some((kubevirt.metadata.namespace.as_deref()?, network)))
+    });
+    let Some((namespace, name)) = reference else {
+        return Ok(None);
+    };
+    let found = Api::<NetworkAttachmentDefinition>::namespaced(client.clone(), namespace)
+        .get(name)
+        .await;
+    let found = classify(
+        "network-attachment-definitions",
+        found.map(|attachment| vec![attachment]),
+    )?;
+    Ok(Some((format!("{namespace}/{name}"), !found.is_empty())))
 }
 
 async fn namespaces(client: &Client, name: Option<&str>) -> Objects {

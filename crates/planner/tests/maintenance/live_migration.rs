@@ -265,3 +265,38 @@ fn fixes_colocation_after_migration() {
     settle(&mut world);
     assert!(are_apart(&world), "{}", world.log());
 }
+
+/// The migration was created, and left the queue, so many minutes ago.
+#[rstest::rstest]
+#[case::queued(119, None, false, "queue")]
+#[case::queued_too_long(121, None, false, "RuleOutMigration")]
+#[case::started_late(100, Some(19), false, "to finish")]
+#[case::too_slow(100, Some(21), false, "RuleOutMigration")]
+#[case::forced_in_the_queue(5, None, true, "forced host drain")]
+#[case::forced_under_way(5, Some(1), true, "to finish")]
+fn the_queue_has_a_limit_of_its_own(
+    #[case] created: i64,
+    #[case] started: Option<i64>,
+    #[case] is_forced: bool,
+    #[case] expected: &str,
+) {
+    let mut world = settled(3, 0);
+    world.set(Fault::MigrationsHang, true);
+    drain(&mut world, is_migrating);
+    let mut observed = world.observe();
+    let ago = |minutes| world.now() - k8s_openapi::jiff::SignedDuration::from_mins(minutes);
+    for migration in observed.migrations.values_mut() {
+        (migration.meta.created, migration.started) = (Some(ago(created)), started.map(ago));
+        migration.is_queued = started.is_none();
+    }
+    observed
+        .infra
+        .forced
+        .extend(host_of(&world, MACHINE).filter(|_| is_forced));
+    let plan = world.dry_run_with(&observed).0;
+    assert!(format!("{plan:?}").contains(expected), "{plan:#?}");
+    assert_eq!(
+        plan.actions.iter().any(Action::disruptive),
+        is_forced && started.is_none()
+    );
+}

@@ -6,12 +6,14 @@ use anyhow::Context as _;
 use guestcluster_api::names;
 use guestcluster_infra::faults::{Fault, MigrationFault};
 use kube::ResourceExt;
+use serde_json::json;
 
 use super::host_labels::wait_for_host_labels;
 use super::maintenance::{end_maintenance, machines_on, start_maintenance, wait_until_drained};
 use super::masquerade::migratable_spec;
 use crate::cluster::Cluster;
 use crate::env::TestEnv;
+use crate::kubectl::kubectl;
 use crate::prober::Prober;
 
 const NAMESPACE: &str = "mobile";
@@ -56,6 +58,52 @@ pub async fn maintenance_live_migrates(env: &TestEnv) -> anyhow::Result<()> {
     failed_migration_restarts_vm(&guest, &before).await?;
     guest.delete().await?;
     check_migration_policy(&guest, None).await
+}
+
+/// A machine waits behind another VM's migration, and says so, until the drain is forced.
+pub async fn queued_migration(env: &TestEnv) -> anyhow::Result<()> {
+    let limit = async |limit: Option<u8>| {
+        let patch = json!({ "spec": { "configuration": { "migrations": { "parallelMigrationsPerCluster": limit } } } });
+        kubectl(
+            env,
+            &format!("-n kubevirt patch kubevirt kubevirt --type=merge -p {patch}"),
+        )
+        .await
+    };
+    limit(Some(1)).await?;
+    let guest = Cluster::new(env, "queued", "queued");
+    let outcome = async {
+        guest.apply(0, &migratable_spec(1)).await?;
+        guest.wait_until_healthy(1, 1).await?;
+        super::vm_migration::stall_a_migration(env, "ahead").await?;
+        start_maintenance(env, "queue", &guest.host_of("queued-general-1").await?).await?;
+        kubectl(
+            env,
+            "-n queued wait vmim --for=create -l guestcluster.dev/cluster --timeout=90s",
+        )
+        .await?;
+        kubectl(
+            env,
+            "-n queued wait vmim --all --for=jsonpath={.status.phase}=Pending",
+        )
+        .await?;
+        guest
+            .wait_for_message("Reconciling", "True", "Evicted", &["KubeVirt's queue"])
+            .await?;
+        kubectl(
+            env,
+            r#"patch hm queue --type=merge -p {"spec":{"forceAfterSeconds":1}}"#,
+        )
+        .await?;
+        wait_until_drained(env, "queue").await?;
+        end_maintenance(env, "queue").await?;
+        guest.wait_until_healthy(1, 1).await
+    }
+    .await;
+    limit(None).await?;
+    kubectl(env, "delete namespace ahead --ignore-not-found").await?;
+    outcome?;
+    guest.delete().await
 }
 
 /// Checks the MigrationPolicy's `allowPostCopy`. `None` expects no policy.

@@ -98,6 +98,26 @@ pub async fn failed_migration(env: &TestEnv) -> anyhow::Result<()> {
     env.kubectl(&delete).await.map(drop)
 }
 
+/// Starts a migration that stalls until its namespace, which must be new, is deleted.
+pub(super) async fn stall_a_migration(env: &TestEnv, namespace: &str) -> anyhow::Result<()> {
+    create_vm(
+        env,
+        namespace,
+        json!({ FAKE_VMS_LABEL: "true" }),
+        &json!({"blank": {}}),
+    )
+    .await?;
+    env.fault(Fault::BreakMigration(
+        Target::new(namespace, VM),
+        MigrationFault::Stall,
+    ))
+    .await?;
+    migrate(env, namespace, "stalled").await?;
+    wait_for_phase(env, namespace, "stalled", "Running")
+        .await
+        .map(drop)
+}
+
 /// Where a VM runs.
 #[derive(Debug)]
 struct Location {

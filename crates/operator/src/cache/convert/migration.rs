@@ -99,8 +99,16 @@ pub(super) fn evicted_since(conditions: &[VmCondition]) -> Option<Timestamp> {
 
 pub(crate) fn migration(object: &VirtualMachineInstanceMigration) -> Migration {
     let phase = object.status.as_ref().and_then(|s| s.phase.as_deref());
+    let mut phases = object
+        .status
+        .iter()
+        .flat_map(|s| &s.phase_transition_timestamps);
+    let scheduling = phases.find(|reached| reached.phase == "Scheduling");
     Migration {
         name: object.name_any(),
+        is_queued: matches!(phase, None | Some("Pending")),
+        started: scheduling
+            .and_then(|reached| Some(reached.phase_transition_timestamp.as_ref()?.0)),
         meta: meta(object),
         progress: match phase {
             Some("Succeeded") => Progress::Succeeded,
@@ -123,6 +131,23 @@ mod tests {
 
     use super::super::to_vmi;
     use super::*;
+
+    #[test]
+    fn a_migration_starts_when_it_is_scheduled() {
+        let phases = [("Pending", 1), ("Scheduling", 2), ("Running", 3)]
+            .map(|(phase, second)| json!({ "phase": phase, "phaseTransitionTimestamp": format!("1970-01-01T00:00:0{second}Z") }));
+        for (last, expected) in [(0, (true, None)), (2, (false, Some(2)))] {
+            let status = json!({ "phase": phases[last]["phase"], "phaseTransitionTimestamps": phases[..=last] });
+            let read = migration(
+                &serde_json::from_value(json!({ "metadata": {}, "spec": {}, "status": status }))
+                    .unwrap(),
+            );
+            assert_eq!(
+                (read.is_queued, read.started.map(Timestamp::as_second)),
+                expected
+            );
+        }
+    }
 
     fn observe(status: &Value) -> guestcluster_planner::observed::Vmi {
         let object = json!({ "metadata": {}, "spec": {}, "status": status });

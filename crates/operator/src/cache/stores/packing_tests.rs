@@ -46,7 +46,11 @@ fn kubevirt_and_cdi_objects_survive_packing() {
     }));
     assert_round_trip::<VirtualMachineInstance>(json!({
         "spec": {
-            "domain": { "devices": { "interfaces": [{ "masquerade": {} }] } },
+            "domain": {
+                "devices": { "interfaces": [{ "masquerade": {} }] },
+                "cpu": { "dedicatedCpuPlacement": true }, "resources": { "requests": { "cpu": "1" } },
+            },
+            "tolerations": [{ "key": "a", "operator": "Equal", "value": "b", "effect": "NoExecute", "tolerationSeconds": 1 }],
             "evictionStrategy": "External", "priorityClassName": "a",
         },
         "status": {

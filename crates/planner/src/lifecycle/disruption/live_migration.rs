@@ -8,6 +8,8 @@
 //! 4. While a machine has two launcher Pods, which share its disks, no other machine of the guest
 //!    is disrupted.
 
+use k8s_openapi::jiff::SignedDuration;
+
 use super::{Wait, load_balancers, traffic};
 use crate::facts::machines::MachineView;
 use crate::facts::migration::{self, MIGRATION_TIMEOUT};
@@ -17,6 +19,9 @@ use crate::manifests;
 use crate::model::action::{Action, Kind};
 use crate::model::observed::{Launcher, Migration, Progress, Vmi};
 use crate::model::time::after;
+
+/// By default, KubeVirt moves two VMs of a host at a time. This lets 100 of 8Gi go at 64Mi/s.
+const QUEUE_TIMEOUT: SignedDuration = SignedDuration::from_hours(2);
 
 /// Starts or monitors a migration. `Ok` means that the machine must be restarted instead.
 pub(super) fn step(
@@ -95,10 +100,15 @@ fn monitor(
         );
         return Err(Wait::Acting);
     }
+    let limit = if migration.is_queued {
+        QUEUE_TIMEOUT
+    } else {
+        MIGRATION_TIMEOUT
+    };
     let deadline = migration
-        .meta
-        .created
-        .map(|started| after(started, MIGRATION_TIMEOUT));
+        .started
+        .or(migration.meta.created)
+        .map(|since| after(since, limit));
     // The address Service selects both Pods, so with two addresses half of its connections fail.
     let can_succeed = kept_address::other(machine).is_none();
     let Some(deadline) = deadline.filter(|deadline| can_succeed && context.now < *deadline) else {
@@ -110,7 +120,11 @@ fn monitor(
     };
     plan.requeue_at(deadline, "migration timeout");
     let detail = warning(machine);
-    Err(Wait::For(format!("the live migration to finish{detail}")))
+    Err(Wait::For(if migration.is_queued {
+        format!("a turn in KubeVirt's queue of live migrations, until {deadline:.0}{detail}")
+    } else {
+        format!("the live migration to finish{detail}")
+    }))
 }
 
 /// Returns KubeVirt's warning about the machine's migration in parentheses, or nothing.

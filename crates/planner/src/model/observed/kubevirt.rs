@@ -135,6 +135,10 @@ pub struct Migration {
     pub meta: Meta,
     /// Progress.
     pub progress: Progress,
+    /// KubeVirt has not started it, usually because of its limits on parallel migrations.
+    pub is_queued: bool,
+    /// When it left that queue.
+    pub started: Option<Timestamp>,
 }
 
 /// A managed MigrationPolicy.
