@@ -9,6 +9,7 @@ use guestcluster_api::labels;
 use guestcluster_api::labels::Role;
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::spec::RotationStep;
+use guestcluster_planner::observed::Progress;
 use guestcluster_testkit::build::ClusterBuilder;
 use guestcluster_testkit::{Fault, RestoreKind, pairs};
 use guestcluster_testkit::{ReconcileFault, Step, World, cluster};
@@ -184,16 +185,20 @@ fn check_invariants(world: &World) -> Result<(), TestCaseError> {
     Ok(())
 }
 
-/// An evicted worker's Node stays ready until its VMI has stopped, and the first backup and a class's
+/// An evicted machine stays ready until it has stopped or migrated, and the first backup and a class's
 /// rollout begin only once the guest is ready.
 fn settles(world: &mut World, max_ticks: u32) -> bool {
     for _ in 0..max_ticks {
         let is_settled = world.run_until_settled(max_ticks);
-        let vmis = world.observe().instances;
+        let observed = world.observe();
         if !is_settled {
             return false;
         }
-        if vmis.values().all(|vmi| !vmi.meta.deleting)
+        if observed.instances.values().all(|vmi| !vmi.meta.deleting)
+            && observed
+                .migrations
+                .values()
+                .all(|migration| migration.progress != Progress::Moves)
             && !world.has_backup_in_progress()
             && world.unfinished_work().is_none()
         {

@@ -27,7 +27,9 @@ pub fn sample_objects(desired: &Desired, infra: &Infra) -> Vec<Value> {
     }
     for object in &mut objects {
         // Admission would look up the owner's CRD, which may not be installed yet.
-        object.body["metadata"]["ownerReferences"][0]["blockOwnerDeletion"] = json!(false);
+        if let Some(owner) = object.body.pointer_mut("/metadata/ownerReferences/0") {
+            owner["blockOwnerDeletion"] = json!(false);
+        }
     }
     let pod = desired.settings.image.as_ref().map(|image| {
         let name = format!("{}-backup", identity.name);
