@@ -83,6 +83,7 @@ pub async fn virt_handler_restart_changes_no_condition(env: &TestEnv) -> Result<
 
 /// A worker joins. Its Pod reaches CoreDNS on the other VM through the guest's overlay.
 pub async fn worker_joins(env: &TestEnv) -> Result<()> {
+    create(env).await?;
     let worker = Vm {
         machine: "lab-general-1".to_owned(),
         ..Vm::lab(env)
@@ -94,7 +95,8 @@ pub async fn worker_joins(env: &TestEnv) -> Result<()> {
     worker.wait_for_console("bootstrap succeeded").await?;
     wait_until_ready(&worker).await?;
     node::check_memory(&worker, "2Gi").await?;
-    workload::record_on_root_disk(&worker, "on-worker").await
+    workload::record_on_root_disk(&worker, "on-worker").await?;
+    deletion_leaves_nothing(env).await
 }
 
 /// After a restart in a new Pod, the same machine is Ready again with the data on all three disks.
