@@ -45,6 +45,7 @@ use crate::model::action::Action;
 use crate::model::disruption::DisruptionReason;
 use crate::model::observed::Launcher;
 use crate::model::restore;
+use crate::model::site::eviction::Eviction;
 
 pub(crate) use remediation::{
     REMEDIATION_RESET_AFTER, backoff_elapsed, remediations, report_lost_member, will_replace,
@@ -55,6 +56,17 @@ pub(crate) use remediation::{
 struct Disruption<'c, 'a> {
     machine: &'c MachineView<'a>,
     reason: DisruptionReason,
+}
+
+impl Disruption<'_, '_> {
+    /// Returns a short phrase for messages.
+    fn description(self, context: &Context<'_>) -> &'static str {
+        match (self.reason, eviction::of(context, self.machine)) {
+            (DisruptionReason::Evicted, Some(Eviction::Update)) => "KubeVirt update",
+            (DisruptionReason::Evicted, Some(Eviction::Rebalancing)) => "rebalancing",
+            _ => self.reason.description(),
+        }
+    }
 }
 
 /// Why a step is not complete yet.

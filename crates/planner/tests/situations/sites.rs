@@ -248,6 +248,12 @@ fn an_update_of_kubevirt_restarts_machines_in_the_window() {
     assert_eq!(vmis(&world), before);
     assert_condition(&world.status(), "Reconciling", "EvictionDeclined", "frozen");
     world.step(Step::CloseWindow(false));
+    assert_condition(
+        &world.dry_run().1,
+        "Reconciling",
+        "Evicted",
+        "(KubeVirt update)",
+    );
     run(&mut world);
     assert!(vmis(&world).iter().all(|uid| !before.contains(uid)) && world.is_ready());
 }

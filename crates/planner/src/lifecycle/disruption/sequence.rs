@@ -32,7 +32,7 @@ pub(super) fn advance(
     }
     let cause = match (reason, context.outdated.get(&machine.name)) {
         (DisruptionReason::Outdated, Some(cause)) => cause.description(),
-        _ => reason.description().to_owned(),
+        _ => disruption.description(context).to_owned(),
     };
     let mut waiting = match run_steps(context, plan, disruption, &cause) {
         Ok(()) | Err(Wait::Acting) => None,

@@ -162,13 +162,10 @@ impl<'c, 'a> Selection<'c, 'a> {
             .filter(|next| self.allows(plan, *next))
     }
 
-    fn allows(
-        &self,
-        plan: &mut PlanBuilder,
-        Disruption { machine, reason }: Disruption<'_, '_>,
-    ) -> bool {
+    fn allows(&self, plan: &mut PlanBuilder, disruption: Disruption<'_, '_>) -> bool {
+        let Disruption { machine, reason } = disruption;
         if let Some(cause) = self.budget.handover_blocker(machine) {
-            let action = reason.message(&machine.name, reason.description());
+            let action = reason.message(&machine.name, disruption.description(self.context));
             plan.block_once(Blocker::wait(
                 reason.reason(),
                 format!("{action}: waiting for {cause}"),
