@@ -252,19 +252,25 @@ impl<'a> Trial<'a> {
                 dry_run: true,
                 ..PostParams::default()
             };
-            match dynamic(self.client, Some(namespace), (version, kind))
-                .create(&params, &from_value(object.clone())?)
-                .await
-            {
-                Err(kube::Error::Api(status)) if status.code < 429 => {
-                    Ok(Err(format!("a {kind} is refused: {}", status.message)))
-                }
-                admitted => Ok(Ok(admitted?)),
-            }
+            let api = dynamic(self.client, Some(namespace), (version, kind));
+            Ok(verdict(
+                kind,
+                api.create(&params, &from_value(object.clone())?).await,
+            )?)
         };
         attempt.await.map_err(|error| {
             Unknown::new(format!("cannot try a {kind}: {error}"), ASK_ADMINISTRATOR)
         })
+    }
+}
+
+/// Tells a refusal from a server or webhook that could not answer.
+fn verdict<T>(kind: &str, response: kube::Result<T>) -> kube::Result<Result<T, String>> {
+    match response {
+        Err(kube::Error::Api(status)) if status.code < 429 => {
+            Ok(Err(format!("a {kind} is refused: {}", status.message)))
+        }
+        other => other.map(Ok),
     }
 }
 
@@ -293,4 +299,22 @@ const SMALLER: [(&str, Adjust); 4] = [
 
 fn set<T>(flag: &mut Option<T>, value: impl Into<T>) -> bool {
     flag.is_none() && flag.replace(value.into()).is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_outage_is_no_refusal() {
+        for (code, is_refusal) in [(403, true), (422, true), (429, false), (500, false)] {
+            let status = kube::core::Status::failure("", "").with_code(code);
+            let verdict = verdict::<()>("Pod", Err(kube::Error::Api(status.boxed())));
+            assert_eq!(
+                verdict.is_ok_and(|admitted| admitted.is_err()),
+                is_refusal,
+                "{code}"
+            );
+        }
+    }
 }

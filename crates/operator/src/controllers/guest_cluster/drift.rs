@@ -109,15 +109,17 @@ impl Reader<'_> {
         let live = live.map(|live| json!(live));
         let state = compare(&manifest, live.as_ref());
         // A webhook would undo every repair, and only the API server can tell its work from an edit.
-        if let Some(live) = live.filter(|_| !*is_tried && state.has_drifted())
+        if let Some(live) = live.filter(|_| state.has_drifted())
             && let Some(repair) = object.repair(self.scope.desired, observed)
         {
             let (params, patch) = (calls.apply_params().dry_run(), Patch::Apply(&repair));
-            let admitted = calls
-                .with_timeout(format!("try {name}"), api.patch(&name, &params, &patch))
-                .await;
-            *is_tried = admitted.is_ok();
-            if admitted.is_ok_and(|admitted| is_tolerated(&manifest, &json!(admitted), &live)) {
+            let dry_run = async {
+                calls
+                    .with_timeout(format!("try {name}"), api.patch(&name, &params, &patch))
+                    .await
+            };
+            let admitted = until_answered(is_tried, dry_run).await;
+            if admitted.is_some_and(|admitted| is_tolerated(&manifest, &json!(admitted), &live)) {
                 return Ok(State::Matches);
             }
         }
@@ -136,6 +138,17 @@ impl Reader<'_> {
             _ => State::Altered(".data.value".to_owned()),
         })
     }
+}
+
+/// Sends a request unless it was answered before, so that lasting drift costs no more of them.
+async fn until_answered<T, E>(
+    is_answered: &mut bool,
+    request: impl Future<Output = Result<T, E>>,
+) -> Option<T> {
+    if *is_answered {
+        return None;
+    }
+    request.await.ok().inspect(|_| *is_answered = true)
 }
 
 /// Records a read, which is `None` if it failed. Returns whether a repair is due.
@@ -159,6 +172,17 @@ fn record(check: &mut DriftCheck, object: &Managed, result: Option<State>, time:
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn repeats_only_a_dry_run_that_failed() {
+        let mut is_tried = false;
+        for (response, expected) in [(Err(()), None), (Ok(1), Some(1)), (Ok(2), None)] {
+            assert_eq!(
+                until_answered(&mut is_tried, async { response }).await,
+                expected
+            );
+        }
+    }
 
     #[test]
     fn limits_repairs_and_never_repairs_after_a_failed_read() {
