@@ -281,7 +281,12 @@ impl World {
         if !is_init && !guest.accepts_token(&machine.boot.token) {
             return Outcome::Waits(DISCOVERY_TIMEOUT);
         }
-        let version = machine.disk.version.clone();
+        // A restored kubeadm-config is ahead of the machine if the backup was taken in an upgrade.
+        let own = match &machine.boot.command {
+            Command::Init { cluster } => cluster["kubernetesVersion"].as_str(),
+            Command::Join { .. } => None,
+        };
+        let version = machine.disk.version.as_deref().or(own).map(str::to_owned);
         let version = version.unwrap_or_else(|| guest.version());
         guest.register(machine.boot, &address, &version);
         Outcome::Reached(Stage::Node)
