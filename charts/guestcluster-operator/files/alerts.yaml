@@ -305,6 +305,7 @@ groups:
       # No delay: a platform that halts VMs to empty a host goes on to the next host within minutes.
       - alert: GuestControlPlaneMachineStopped
         expr: max by (namespace, cluster, machine) (guestcluster_operator_machine_stopped{role="control-plane"})
+        for: 0m
         labels:
           severity: critical
         annotations:
