@@ -21,10 +21,12 @@ chroot . apt-get -q update
 chroot . apt-get -q -y --no-install-recommends install \
 	linux-image-cloud-amd64 zstd udev grub-pc-bin grub-efi-amd64-bin \
 	netplan.io systemd-resolved systemd-timesyncd \
-	cloud-guest-utils e2fsprogs fdisk openssh-server sudo qemu-guest-agent
+	cloud-guest-utils e2fsprogs fdisk openssh-server sudo qemu-guest-agent nfs-common
 chroot . apt-get clean
 chroot . systemctl enable systemd-networkd systemd-resolved
 chroot . systemctl mask apt-daily.timer apt-daily-upgrade.timer
+# It would listen on every Node. An NFSv3 mount starts it for its locks.
+chroot . systemctl disable rpcbind.service rpcbind.socket
 
 # Remove build settings, and the identity that each machine generates at first boot.
 rm -rf usr/sbin/policy-rc.d etc/hosts var/lib/apt/lists/* etc/ssh/ssh_host_* var/lib/dbus/machine-id \
