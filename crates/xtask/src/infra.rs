@@ -142,6 +142,7 @@ async fn perform(project: &Project, Options { name, verb: task }: Options) -> Re
                 fake_vms,
                 site,
                 delays: Delays::new(delays),
+                stock_disk: true,
                 upgrades,
                 operator_binary,
                 ..defaults

@@ -5,6 +5,9 @@
 # second. Without coarser timers and longer time slices, the API server misses its own startup deadlines.
 set -eu
 
+# A machine on a fake host is not emulated.
+[ -w /proc/sys/kernel/randomize_va_space ] || exit 0
+
 for unit in containerd kubelet; do
 	mkdir -p /etc/systemd/system/$unit.service.d
 	cat > /etc/systemd/system/$unit.service.d/emulation.conf <<'UNIT'

@@ -11,8 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::context::{InfraContext, vmi_resource};
 use crate::control_plane::API_SERVER;
-use crate::hosts::Hosts;
+use crate::hosts::{Host, Hosts};
 use crate::kubevirt::VIRT_API;
+use crate::machine::Machine;
 use crate::process::Supervisor;
 use crate::virt_handler::set_io_error;
 
@@ -227,8 +228,10 @@ fn parse_millis(text: &str) -> anyhow::Result<Duration> {
 pub struct FaultInjector<'a> {
     /// Shared state.
     pub ctx: &'a InfraContext,
-    /// The hosts.
+    /// The fake hosts.
     pub hosts: &'a Hosts,
+    /// The real hosts, which cannot be revived.
+    pub real_hosts: &'a [(Host, Machine)],
     /// The process supervisor.
     pub supervisor: &'a Supervisor,
 }
@@ -238,7 +241,12 @@ impl FaultInjector<'_> {
     pub async fn inject(&self, fault: Fault) -> anyhow::Result<()> {
         let vms = &self.ctx.vms;
         match fault {
-            Fault::KillHost(host) => self.hosts.kill(&host).await,
+            Fault::KillHost(name) => {
+                match self.real_hosts.iter().find(|(host, _)| host.name == name) {
+                    Some((_, machine)) => machine.kill().await,
+                    None => self.hosts.kill(&name).await,
+                }
+            }
             Fault::ReviveHost(host) => self.hosts.revive(&host),
             Fault::Reset(vm) => vms.reset(&vm.namespace, &vm.name).await,
             Fault::Crash(vm) => vms.crash(&vm.namespace, &vm.name).await,

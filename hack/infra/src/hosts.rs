@@ -29,6 +29,9 @@ const RENEWALS_PER_STATUS: u64 = 6;
 /// virt-controller considers virt-handler dead after five minutes without a heartbeat.
 const HEARTBEAT_PERIOD: Duration = Duration::from_secs(60);
 
+/// The label and taint of fake hosts beside real ones. They can run machines, but few other Pods.
+pub const FAKE_HOST: &str = "guestcluster.dev/fake-host";
+
 /// A simulated host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Host {
@@ -83,6 +86,14 @@ impl Host {
             "spec": {"podCIDR": POD_CIDR, "podCIDRs": [POD_CIDR]},
             "status": {"capacity": resources, "allocatable": resources},
         })
+    }
+
+    /// Builds the Node of a fake host beside real ones.
+    pub(crate) fn tainted_node(&self) -> Value {
+        let mut node = self.node();
+        node["metadata"]["labels"][FAKE_HOST] = json!("true");
+        node["spec"]["taints"] = json!([{"key": FAKE_HOST, "effect": "NoSchedule"}]);
+        node
     }
 }
 
@@ -164,13 +175,18 @@ impl Hosts {
 
 /// Runs all components of a host. Dropping the future simulates a power loss.
 async fn run_host(host: Arc<Host>, ctx: Arc<InfraContext>, tls: ServerTls) {
+    // virt-operator installs a policy that refuses virt-handler's writes to Nodes without a bound token.
+    let node_writer = match ctx.options.real {
+        Some(_) => &ctx.clients.kubelet,
+        None => &ctx.clients.handler,
+    };
     tokio::join!(
         kubelet_heartbeat(
             &host,
             &ctx.clients.kubelet,
             ctx.options.site.os_image.as_deref()
         ),
-        handler_heartbeat(&host, &ctx.clients.handler),
+        handler_heartbeat(&host, node_writer),
         kubelet::server::serve(host.clone(), ctx.clone(), tls),
         kubelet::run(host.clone(), ctx.clone()),
         virt_handler::run(host.clone(), ctx.clone()),

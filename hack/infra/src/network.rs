@@ -152,6 +152,13 @@ impl Network {
         batch(netns, &eth0_script(address, mac)).await
     }
 
+    /// Adds a fake host beside real ones. Its machines get their MTU, and addresses outside their Pod CIDRs.
+    pub(crate) async fn add_fake_host(&self, host: Ipv4Addr, mtu: u16) -> Result<()> {
+        self.pool().continue_at(Ipv4Addr::new(10, 244, 128, 1));
+        let script = format!("addr add {host}/32 dev lo\nlink set void0 mtu {mtu}\n");
+        batch(&self.namespace(), &script).await
+    }
+
     /// Routes a real host's IP and Pods to it.
     pub(crate) async fn route_to_host(&self, host: Ipv4Addr) -> Result<()> {
         let pods = addresses::host_pods(host);

@@ -43,6 +43,9 @@ pub struct RunnerOptions {
     pub name: String,
     /// Number of hosts.
     pub hosts: u8,
+    /// Number of fake hosts beside real ones.
+    #[serde(default)]
+    pub extra_fake_hosts: u8,
     /// Use fake VMs: VMIs become Running without booting anything.
     #[serde(alias = "paper")]
     pub fake_vms: bool,
@@ -90,7 +93,7 @@ impl RunnerOptions {
     /// Validates the options.
     pub fn validate(&self) -> anyhow::Result<()> {
         anyhow::ensure!(
-            (1..=MAX_HOSTS).contains(&self.hosts),
+            (1..=MAX_HOSTS).contains(&self.hosts.saturating_add(self.extra_fake_hosts)),
             "the number of hosts must be 1 to {MAX_HOSTS}"
         );
         anyhow::ensure!(

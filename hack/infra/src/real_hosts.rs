@@ -18,6 +18,7 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use crate::cilium::Cilium;
+pub use crate::hosts::FAKE_HOST;
 use crate::node_image::NodeImage;
 use crate::progress::Progress;
 pub use guest::{chart_flags, guest_spec};

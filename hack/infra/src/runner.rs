@@ -133,7 +133,7 @@ async fn serve(run: RunDir, options: RunnerOptions, network: Network) -> anyhow:
 /// Handles to the started components.
 pub struct RunningInfra {
     ctx: Arc<InfraContext>,
-    /// Empty if the hosts are real.
+    /// The fake hosts.
     hosts: Hosts,
     real_hosts: Vec<(Host, Machine)>,
     supervisor: Supervisor,

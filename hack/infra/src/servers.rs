@@ -4,6 +4,7 @@ pub mod argocd;
 pub mod browser;
 pub mod gateway;
 pub mod mirror;
+pub mod nfs;
 pub mod other_s3;
 pub mod policy_engine;
 pub mod prometheus;

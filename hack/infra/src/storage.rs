@@ -32,6 +32,7 @@ mod profile;
 mod provisioner;
 mod pvc;
 mod registry;
+mod resizer;
 pub mod snapshots;
 mod source;
 mod status;
@@ -48,7 +49,7 @@ pub const HOTPLUG_DIR: &str = "/mnt/hotplug";
 const CDI_VERSION: &str = "v1.64.0";
 const API_VERSION: &str = "cdi.kubevirt.io/v1beta1";
 /// The file that KubeVirt boots from a Filesystem volume.
-const DISK_FILE: &str = "disk.img";
+pub(crate) const DISK_FILE: &str = "disk.img";
 const REQUEUE_AFTER: Duration = Duration::from_secs(1);
 /// How many DataVolumes are reconciled at a time.
 const CONCURRENCY: u16 = 8;
@@ -79,6 +80,8 @@ pub(crate) async fn start(
     let fakes_cdi = !ctx.options.has_upstream_images();
     let mut class = Driver::Network.class(STORAGE_CLASS);
     class["metadata"]["annotations"] = json!({DEFAULT_CLASS: "true"});
+    // Only a real VM notices that its disk has grown.
+    class["allowVolumeExpansion"] = json!(ctx.options.real.is_some());
     let mut objects = vec![class];
     if fakes_cdi {
         objects.extend(cdi_objects());
@@ -95,6 +98,7 @@ pub(crate) async fn start(
         ctx,
     });
     tokio::spawn(provisioner::reclaim(storage.ctx.clone()));
+    tokio::spawn(resizer::run(storage.clone()));
     if fakes_cdi {
         let storage = storage.clone();
         tokio::spawn(

@@ -43,12 +43,16 @@ pub struct UpOptions {
     pub name: String,
     /// Number of hosts.
     pub hosts: u8,
+    /// Number of fake hosts beside real ones. They have [`crate::real_hosts::FAKE_HOST`] as a label and a taint.
+    pub extra_fake_hosts: u8,
     /// Use fake VMs: VMIs become Running without booting anything.
     pub fake_vms: bool,
     /// Delays of each machine.
     pub delays: Delays,
     /// Also build the node image of the next minor version, for upgrades.
     pub upgrades: bool,
+    /// Also build the disk that a bake starts from on real hosts. Fake hosts always have one.
+    pub stock_disk: bool,
     /// The name of a site profile, for fake hosts.
     pub site: Option<String>,
     /// Use real hosts, which run all of KubeVirt.
@@ -64,9 +68,11 @@ impl UpOptions {
             name: "infra".to_owned(),
             // Real hosts cost CPU time, and two are enough for a live migration.
             hosts: if real.is_some() { 2 } else { 4 },
+            extra_fake_hosts: 0,
             fake_vms: false,
             delays: Delays::default(),
             upgrades: false,
+            stock_disk: false,
             site: None,
             real,
             operator_binary: None,
@@ -285,6 +291,7 @@ pub fn prepare(options: UpOptions, progress: &Progress) -> anyhow::Result<Runner
     }
     let stock_image = image
         .as_ref()
+        .filter(|_| options.real.is_none() || options.stock_disk)
         .map(|image| node_image::stock::ensure(image, progress))
         .transpose()?;
     let disks: Vec<_> = image.iter().chain(&stock_image).collect();
@@ -300,6 +307,7 @@ pub fn prepare(options: UpOptions, progress: &Progress) -> anyhow::Result<Runner
     let desired = RunnerOptions {
         name: options.name,
         hosts: options.hosts,
+        extra_fake_hosts: options.extra_fake_hosts,
         fake_vms: options.fake_vms,
         delays: options.delays,
         programs: tools.binaries.bin,

@@ -23,6 +23,7 @@ use crate::hosts::Host;
 use crate::informer::Change;
 use crate::machine::{PowerState, imported_image};
 use crate::node_image::NodeImage;
+use crate::storage::DISK_FILE;
 use crate::vms::VmConfig;
 
 mod container_disk;
@@ -289,6 +290,12 @@ impl VmiWorker {
 
     /// Returns the node image that was imported into `disk`.
     fn image(&self, disk: &Path) -> anyhow::Result<NodeImage> {
+        // Beside real hosts, disks hold the bootable image. Its twin for namespaces stands in.
+        if let Some(real) = &self.ctx.options.real
+            && disk.join(DISK_FILE).exists()
+        {
+            return Ok(real.host_image.clone());
+        }
         let digest = imported_image(disk)?;
         let mut images = self.ctx.options.images();
         let image = images.find(|image| Some(&image.digest) == digest.as_ref());

@@ -137,6 +137,10 @@ pub fn all() -> Vec<Group> {
             .rig(crate::kubevirt::rig)
             .prepare(crate::kubevirt::prepare)
             .timeout(45),
+        Group::new("vm-workers", crate::kubevirt::workers::scenarios)
+            .rig(crate::kubevirt::workers::rig)
+            .prepare(crate::kubevirt::workers::prepare)
+            .timeout(45),
         Group::new("bridge", crate::bridge::scenarios).timeout(25),
     ]
 }

@@ -12,6 +12,7 @@ mod node;
 mod site;
 mod snapshots;
 mod volumes;
+pub mod workers;
 mod workload;
 
 use std::path::Path;
@@ -69,8 +70,8 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(load_balancers::deletion_releases_addresses, faults),
         scenario!(migration::create_masqueraded, faults, prerequisite),
         scenario!(migration::maintenance_live_migrates, faults),
-        scenario!(site::live_check, faults),
-        scenario!(baking::bake_a_stock_disk, faults),
+        scenario!(site::live_check, stock_disk),
+        scenario!(baking::bake_a_stock_disk, stock_disk),
     ]
 }
 
@@ -110,6 +111,15 @@ impl<'a> Vm<'a> {
             cluster: Cluster::new(env, "tenant-vm", name),
             machine: format!("{name}-cp-1"),
             started: Instant::now(),
+        }
+    }
+
+    /// Another machine of the same guest.
+    fn sibling(&self, machine: String) -> Self {
+        Self {
+            machine,
+            started: self.started,
+            ..Self::new(self.cluster.env, self.cluster.name)
         }
     }
 

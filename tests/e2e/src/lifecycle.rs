@@ -5,7 +5,7 @@ mod certificates;
 pub(crate) mod drain;
 mod endpoint;
 mod faults;
-mod host_loss;
+pub(crate) mod host_loss;
 mod kubelet_access;
 pub(crate) mod operator;
 mod pause;

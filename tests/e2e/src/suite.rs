@@ -33,6 +33,8 @@ enum Needs {
     Autoscaler,
     /// Velero, kubelogin and kstatus.
     ThirdParty,
+    /// Real hosts and the disk that a bake starts from.
+    StockDisk,
     /// Real hosts that can carry two VMs.
     TwoVms,
 }
@@ -103,6 +105,13 @@ impl Scenario {
     #[must_use]
     pub const fn third_party(mut self) -> Self {
         self.needs = Needs::ThirdParty;
+        self
+    }
+
+    /// Bakes an image on real hosts, from a disk that is built only on demand.
+    #[must_use]
+    pub const fn stock_disk(mut self) -> Self {
+        self.needs = Needs::StockDisk;
         self
     }
 

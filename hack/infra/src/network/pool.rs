@@ -26,6 +26,11 @@ impl Default for IpPool {
 }
 
 impl IpPool {
+    /// Makes `address` the next one to allocate.
+    pub(super) fn continue_at(&mut self, address: Ipv4Addr) {
+        self.next = address;
+    }
+
     /// Releases an IP for reuse after the pool wraps around.
     pub(super) fn release(&mut self, address: Ipv4Addr) {
         self.used.remove(&address);

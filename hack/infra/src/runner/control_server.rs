@@ -93,6 +93,7 @@ async fn handle(infra: &RunningInfra, request: Request) -> Response {
             let injector = FaultInjector {
                 ctx: &infra.ctx,
                 hosts: &infra.hosts,
+                real_hosts: &infra.real_hosts,
                 supervisor: &infra.supervisor,
             };
             Response::from_result(injector.inject(fault).await)

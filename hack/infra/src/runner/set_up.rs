@@ -20,7 +20,7 @@ use crate::network::Network;
 use crate::options::RunnerOptions;
 use crate::pki::Ca;
 use crate::process::Supervisor;
-use crate::real_hosts::{Booter, Installer, RealHosts, registry};
+use crate::real_hosts::{Booter, Installer, POD_MTU, RealHosts, registry};
 use crate::run_dir::RunDir;
 use crate::vms::Vms;
 use crate::{load_balancer, storage};
@@ -65,7 +65,8 @@ impl SetUp {
                 let (ctx, machines) = self
                     .start_real(&control_plane, real, &all, network, clients)
                     .await?;
-                (ctx, Vec::new(), all.into_iter().zip(machines).collect())
+                let fake = self.add_fake_hosts(&ctx.network).await?;
+                (ctx, fake, all.into_iter().zip(machines).collect())
             }
         };
         let hosts = Hosts::start(
@@ -169,6 +170,17 @@ impl SetUp {
         let ctx = self.context(network, clients)?;
         storage::start(ctx.clone(), control_plane.ca, &kubectl).await?;
         Ok((ctx, machines))
+    }
+
+    /// Creates the Nodes of the fake hosts that stand beside real ones, and are numbered after them.
+    async fn add_fake_hosts(&self, network: &Network) -> anyhow::Result<Vec<Host>> {
+        let (real, fake) = (self.options.hosts, self.options.extra_fake_hosts);
+        let hosts = Host::all(real + fake).split_off(real.into());
+        for host in &hosts {
+            network.add_fake_host(host.address, POD_MTU).await?;
+            self.kubectl().create(vec![host.tainted_node()]).await?;
+        }
+        Ok(hosts)
     }
 
     fn step(&self, name: &str) {

@@ -23,7 +23,7 @@ fn minio_binary(progress: &Progress) -> Result<PathBuf> {
     conda::binary("minio-server=2025.01.20.14.49.07", "minio", progress)
 }
 
-fn rclone_binary(progress: &Progress) -> Result<PathBuf> {
+pub(super) fn rclone_binary(progress: &Progress) -> Result<PathBuf> {
     conda::binary("rclone=1.73.3", "rclone", progress)
 }
 

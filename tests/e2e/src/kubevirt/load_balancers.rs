@@ -109,7 +109,7 @@ async fn endpoint(vm: &Vm<'_>) -> Result<SocketAddr> {
 }
 
 /// Applies a Service, and returns its address once a page arrives through it.
-async fn publish(vm: &Vm<'_>, name: &str, spec: &serde_json::Value) -> Result<Ipv4Addr> {
+pub(super) async fn publish(vm: &Vm<'_>, name: &str, spec: &serde_json::Value) -> Result<Ipv4Addr> {
     vm.wait(&format!("Service {name} serves a page"), || async {
         let services = app::services(&vm.cluster).await?;
         app::expose(&services, name, &json!({ "spec": spec })).await?;
@@ -129,7 +129,7 @@ async fn wait_for_ranges(vm: &Vm<'_>, address: SocketAddr) -> Result<()> {
 }
 
 /// Returns the host whose MAC the router has learnt for `ip`.
-async fn announcer(env: &TestEnv, ip: &str) -> Result<String> {
+pub(super) async fn announcer(env: &TestEnv, ip: &str) -> Result<String> {
     let mac = async |ip: &str| {
         let entry = env
             .run(Path::new("ip"), &["neighbour", "show", ip], "")

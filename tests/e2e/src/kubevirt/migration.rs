@@ -49,14 +49,7 @@ pub async fn maintenance_live_migrates(env: &TestEnv) -> Result<()> {
     );
     let prober = Prober::start(vm.cluster.guest_config().await?);
     tokio::time::sleep(Duration::from_secs(5)).await;
-    start_maintenance(env, NAME, &host).await?;
-    let phase = format!("get hostmaintenance {NAME} -o jsonpath={{.status.phase}}");
-    vm.wait("host drained", || async {
-        let phase = kubectl(env, &phase).await?;
-        ensure!(phase == "Done", "the phase is {phase}");
-        Ok(())
-    })
-    .await?;
+    drain_host(&vm, &host).await?;
     wait_until_ready(&vm).await?;
     println!(
         "          longest API outage: {:.1?}",
@@ -76,4 +69,17 @@ pub async fn maintenance_live_migrates(env: &TestEnv) -> Result<()> {
     );
     end_maintenance(env, NAME).await?;
     vm.cluster.delete().await
+}
+
+/// Drains a host with a HostMaintenance that has the guest's name.
+pub(super) async fn drain_host(vm: &Vm<'_>, host: &str) -> Result<()> {
+    let (env, name) = (vm.cluster.env, vm.cluster.name);
+    start_maintenance(env, name, host).await?;
+    let phase = format!("get hostmaintenance {name} -o jsonpath={{.status.phase}}");
+    vm.wait("host drained", || async {
+        let phase = kubectl(env, &phase).await?;
+        ensure!(phase == "Done", "the phase is {phase}");
+        Ok(())
+    })
+    .await
 }

@@ -163,7 +163,7 @@ async fn object_states(
 }
 
 /// Taints the host as the condition advises.
-async fn fence(env: &TestEnv, host: &str) -> anyhow::Result<()> {
+pub(crate) async fn fence(env: &TestEnv, host: &str) -> anyhow::Result<()> {
     let taint = format!("{OUT_OF_SERVICE}=nodeshutdown:NoExecute");
     env.kubectl(&["taint", "node", host, &taint])
         .await

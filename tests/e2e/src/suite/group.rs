@@ -93,6 +93,7 @@ impl Group {
             // Names are limited to 12 characters.
             name: format!("{:.8}-own", shared.name),
             upgrades: self.needs_upgrades(),
+            stock_disk: self.scenarios.iter().any(|s| s.needs == Needs::StockDisk),
             site: self.site().map(str::to_owned),
             ..shared.clone()
         };
