@@ -17,10 +17,10 @@ use guestcluster_infra::progress::Progress;
 use guestcluster_infra::real_hosts::FAKE_HOST;
 use guestcluster_infra::servers::nfs;
 use guestcluster_infra::up::UpOptions;
-use guestcluster_shell::prober::{Outcome, Prober};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 use serde_json::{Value, json};
+use tokio::net::TcpSocket;
 
 use super::{Vm, lifecycle, load_balancers, poll};
 use crate::cluster::merge;
@@ -32,6 +32,8 @@ use crate::suite::Scenario;
 
 /// Each worker has its own pool, so that a scenario can choose the one that goes.
 const POOLS: [&str; 2] = ["a", "b"];
+const MAX_REQUESTS: usize = 3000;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// The scenarios, in order. The last one kills a host for good.
 pub fn scenarios() -> Vec<Scenario> {
@@ -91,6 +93,10 @@ impl Vm<'_> {
             "workers": POOLS.map(pool),
             "loadBalancers": { "enabled": true },
         });
+        // Only the CSI driver is pulled, and an emulated machine takes a minute to trust a CA.
+        if extra["volumes"].is_null() {
+            spec["node"] = json!({ "trustedCAs": [], "registryMirrors": [] });
+        }
         merge(&mut spec, extra);
         self.apply(&spec).await?;
         let workers = self.wait("both workers exist", || self.workers()).await?;
@@ -174,8 +180,10 @@ impl Vm<'_> {
 
     /// Runs the application on both workers. Returns its addresses with the policies `Cluster` and `Local`.
     async fn publish(&self) -> Result<[Ipv4Addr; 2]> {
-        self.wait("the application is ready", || app::deploy(&self.cluster))
-            .await?;
+        self.wait("the application is ready", || {
+            app::deploy_light(&self.cluster)
+        })
+        .await?;
         let local = json!({ "externalTrafficPolicy": "Local" });
         let addresses = [
             load_balancers::publish(self, app::NAME, &json!({})).await?,
@@ -194,32 +202,41 @@ impl Vm<'_> {
         .await
     }
 
-    /// Sends requests with both policies during `change`. Returns what happened to them.
-    async fn under_traffic(
-        &self,
-        change: impl Future<Output = Result<()>>,
-    ) -> Result<Vec<Outcome>> {
-        let (services, mut probers) = (app::services(&self.cluster).await?, Vec::new());
-        for name in [app::NAME, "local"] {
-            let ip = app::address(&services, name).await?;
-            probers.push((name, Prober::http(ip.to_string(), 80, "/")));
-        }
-        let (result, mut outcomes) = (change.await, Vec::new());
-        for (name, prober) in probers {
-            let outcome = prober.stop().await?;
-            let ((sent, failed), gap) = (outcome.since(Duration::ZERO), outcome.longest_outage());
-            self.report(&format!("Service {name}: {failed} of {sent} requests were slow or lost, for at most {gap:.1?}"));
-            outcomes.push(outcome);
-        }
-        result.map(|()| outcomes)
+    /// Sends requests with both policies during `change`, and describes those that were lost. The
+    /// shipped prober's rate would take all of an emulated worker's CPU time.
+    async fn under_traffic(&self, change: impl Future<Output = Result<()>>) -> Result<Vec<String>> {
+        let services = app::services(&self.cluster).await?;
+        let addresses = [
+            app::address(&services, app::NAME).await?,
+            app::address(&services, "local").await?,
+        ];
+        let (mut sent, mut lost) = (0, Vec::new());
+        let requests = async {
+            for ip in addresses.into_iter().cycle().take(MAX_REQUESTS) {
+                let started = self.started.elapsed();
+                let result =
+                    app::fetch_from(TcpSocket::new_v4()?, (ip, 80).into(), REQUEST_TIMEOUT).await;
+                lost.extend(
+                    result
+                        .err()
+                        .map(|error| format!("{ip} at {started:.0?}: {error}")),
+                );
+                sent += 1;
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+            anyhow::bail!("the change outlasted {MAX_REQUESTS} requests")
+        };
+        tokio::select! { result = requests => result, result = change => result }?;
+        self.report(&format!("lost {} of {sent} requests {lost:?}", lost.len()));
+        ensure!(sent > lost.len(), "no request succeeded");
+        Ok(lost)
     }
 
     async fn loses_no_request(&self, change: impl Future<Output = Result<()>>) -> Result<()> {
-        for outcome in self.under_traffic(change).await? {
-            outcome
-                .check_none_lost()
-                .map_err(|lost| anyhow::anyhow!("{lost:.1500}"))?;
-        }
+        ensure!(
+            self.under_traffic(change).await?.is_empty(),
+            "requests were lost"
+        );
         Ok(())
     }
 

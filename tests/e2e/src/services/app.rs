@@ -29,10 +29,26 @@ fn params() -> PatchParams {
 
 /// Runs two replicas under a PodDisruptionBudget in the namespace `default`.
 pub(crate) async fn deploy(cluster: &Cluster<'_>) -> anyhow::Result<()> {
+    deploy_with(cluster, |_| {}).await
+}
+
+/// Like [`deploy`], for emulated Nodes: without DNS, and with time for their slow proxies.
+pub(crate) async fn deploy_light(cluster: &Cluster<'_>) -> anyhow::Result<()> {
+    deploy_with(cluster, |containers| {
+        let mut http = containers[0].take();
+        http["readinessProbe"]["periodSeconds"] = json!(10);
+        http["lifecycle"]["preStop"]["sleep"]["seconds"] = json!(20);
+        *containers = json!([http]);
+    })
+    .await
+}
+
+async fn deploy_with(cluster: &Cluster<'_>, change: fn(&mut Value)) -> anyhow::Result<()> {
     let guest = cluster.guest().await?;
     let coredns = Api::<Deployment>::namespaced(guest.clone(), "kube-system");
     let coredns = json!(coredns.get("coredns").await?);
-    let manifest = deployment(&coredns["spec"]["template"]["spec"]["containers"][0]["image"]);
+    let mut manifest = deployment(&coredns["spec"]["template"]["spec"]["containers"][0]["image"]);
+    change(&mut manifest["spec"]["template"]["spec"]["containers"]);
     let deployments = Api::<Deployment>::namespaced(guest.clone(), "default");
     deployments
         .patch(NAME, &params(), &Patch::Apply(manifest))
@@ -127,7 +143,7 @@ pub(crate) async fn publish(
             // odd ports to `bind` and even ones to `connect`, so no later request inherits that.
             let socket = TcpSocket::new_v4()?;
             socket.bind((Ipv4Addr::UNSPECIFIED, 0).into())?;
-            fetch_from(socket, (ip, 80).into()).await?;
+            fetch_from(socket, (ip, 80).into(), REQUEST_TIMEOUT).await?;
             Ok(Some(ip))
         },
     )
@@ -136,10 +152,14 @@ pub(crate) async fn publish(
 
 /// Fetches the page over a new connection, and returns the Node that served it.
 pub(crate) async fn fetch(address: SocketAddr) -> anyhow::Result<String> {
-    fetch_from(TcpSocket::new_v4()?, address).await
+    fetch_from(TcpSocket::new_v4()?, address, REQUEST_TIMEOUT).await
 }
 
-async fn fetch_from(socket: TcpSocket, address: SocketAddr) -> anyhow::Result<String> {
+pub(crate) async fn fetch_from(
+    socket: TcpSocket,
+    address: SocketAddr,
+    limit: Duration,
+) -> anyhow::Result<String> {
     let request = async {
         let mut stream = socket.connect(address).await?;
         stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await?;
@@ -149,7 +169,7 @@ async fn fetch_from(socket: TcpSocket, address: SocketAddr) -> anyhow::Result<St
         let (_, node) = page.with_context(|| format!("unexpected response {response:?}"))?;
         Ok(node.trim().to_owned())
     };
-    timeout(REQUEST_TIMEOUT, request).await?
+    timeout(limit, request).await?
 }
 
 /// Sends a DNS query over UDP, and returns the client address that the application saw.

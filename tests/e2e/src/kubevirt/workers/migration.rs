@@ -23,7 +23,7 @@ pub async fn migration(env: &TestEnv) -> Result<()> {
         moves.pod_of(app::NAME).await?,
         other.pod_of(app::NAME).await?,
     );
-    let fetch = format!("wget -T 5 -qO- http://{}:8080", pod.1);
+    let fetch = format!("timeout 20 wget -qO- http://{}:8080", pod.1);
     guest.exec(&client, &fetch).await?;
     Box::pin(guest.under_traffic(async {
         drain_host(&moves, &host).await?;

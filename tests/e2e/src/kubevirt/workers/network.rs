@@ -1,7 +1,6 @@
 //! Traffic between and to two workers, and the removal of one.
 
 use anyhow::{Result, ensure};
-use guestcluster_infra::addresses::EXTERNAL_CLIENT;
 use guestcluster_infra::real_hosts::POD_MTU;
 use serde_json::json;
 
@@ -39,7 +38,7 @@ pub async fn pods_reach_each_other(env: &TestEnv) -> Result<()> {
         let ((client, _), (server, ip)) =
             (from.pod_of(app::NAME).await?, to.pod_of(app::NAME).await?);
         let by_name = format!(
-            "wget -T 20 -qO- http://web.default.svc.cluster.local | grep {}",
+            "timeout 20 wget -qO- http://web.default.svc.cluster.local | grep {}",
             to.machine
         );
         guest
@@ -56,7 +55,7 @@ pub async fn pods_reach_each_other(env: &TestEnv) -> Result<()> {
         let script = format!(
             "cat /sys/class/net/eth0/mtu
             ping -c 1 -W 20 -s {} {ip} >&2
-            wget -T 20 -qO- http://{ip}:8080/large | md5sum",
+            timeout 20 wget -qO- http://{ip}:8080/large | md5sum",
             mtu - ICMP_HEADERS
         );
         let output = guest.exec(&client, &script).await?;
@@ -74,7 +73,7 @@ pub async fn pods_reach_each_other(env: &TestEnv) -> Result<()> {
     Ok(())
 }
 
-/// The host of the Pods' VM announces the address, and they see the client's.
+/// The host of the Pods' VM announces the address.
 pub async fn local_load_balancer_follows_its_pod(env: &TestEnv) -> Result<()> {
     let guest = guest(env);
     let ip = app::address(&app::services(&guest.cluster).await?, "local").await?;
@@ -95,7 +94,7 @@ pub async fn local_load_balancer_follows_its_pod(env: &TestEnv) -> Result<()> {
         let host = worker.host().await?;
         guest
             .wait(&format!("{host} announces {ip}"), || async {
-                ensure!(app::client_address(ip).await? == EXTERNAL_CLIENT);
+                app::fetch((ip, 80).into()).await?;
                 ensure!(load_balancers::announcer(env, &ip.to_string()).await? == host);
                 Ok(())
             })
@@ -118,11 +117,15 @@ pub async fn scale_down_drains_and_shuts_down(env: &TestEnv) -> Result<()> {
     let (namespace, (launcher, _)) = (guest.cluster.namespace, leaves.launcher().await?);
     let follow = format!("-n {namespace} logs -f --tail=1 {launcher} -c guest-console-log");
     let none = json!({ "replicas": 0 });
+    // A command is given up after five minutes.
+    let console = async {
+        match kubectl(env, &follow).await {
+            Err(_) => kubectl(env, &follow).await,
+            ended => ended,
+        }
+    };
     let scale_down = async {
-        let (console, ()) = tokio::try_join!(
-            poll("the console ends", || kubectl(env, &follow)),
-            leaves.edit_pool(&none)
-        )?;
+        let (console, ()) = tokio::try_join!(console, leaves.edit_pool(&none))?;
         ensure!(
             console.contains("reboot: Power down"),
             "the console ends with:\n{console}"

@@ -81,7 +81,9 @@ pub async fn worker_of_a_fenced_host_returns(env: &TestEnv) -> Result<()> {
     );
     worker.prints(&format!("cat {FILE}"), "kept").await?;
     guest
-        .wait("the application is ready", || app::deploy(&guest.cluster))
+        .wait("the application is ready", || {
+            app::deploy_light(&guest.cluster)
+        })
         .await?;
     let ip = app::address(&app::services(&guest.cluster).await?, "local").await?;
     guest
