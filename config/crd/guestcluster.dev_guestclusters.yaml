@@ -4152,8 +4152,41 @@ spec:
                 maxLength: 32768
                 nullable: true
                 type: string
+              revision:
+                description: The spec that the guest runs, once it has been initialised.
+                nullable: true
+                properties:
+                  lost:
+                    description: The machines' own revision is not stored, so an edit has taken its place early.
+                    type: boolean
+                  replacing:
+                    description: The pools whose next machine gets those edits, because its replacement was requested.
+                    items:
+                      maxLength: 32768
+                      type: string
+                    maxItems: 10000
+                    type: array
+                  since:
+                    description: When an edit that replaces machines was last promoted.
+                    format: date-time
+                    maxLength: 32768
+                    nullable: true
+                    type: string
+                  spec:
+                    description: The effective spec of new machines, as JSON. Absent if it exceeds 256 KiB.
+                    maxLength: 262144
+                    nullable: true
+                    type: string
+                  waiting:
+                    description: The fields whose edits wait. The `UpToDate` condition says for what.
+                    items:
+                      maxLength: 32768
+                      type: string
+                    maxItems: 10000
+                    type: array
+                type: object
               specDigest:
-                description: Digest of the spec in force. It identifies the spec from before the edit of a restore.
+                description: Digest of the effective spec, without the edit of a restore that has not completed.
                 maxLength: 32768
                 nullable: true
                 type: string

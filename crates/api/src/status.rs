@@ -6,6 +6,7 @@
 )]
 
 mod newer_settings;
+mod revision;
 
 use std::collections::BTreeMap;
 
@@ -15,6 +16,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use newer_settings::NewerSettings;
+pub use revision::{Revision, Specs};
 
 /// Observed state of the GuestCluster.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -57,10 +59,16 @@ pub struct GuestClusterStatus {
     /// The class revision and the effective spec that the guest runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub class: Option<Box<crate::class::AppliedClass>>,
+    /// The spec that the guest runs, once it has been initialised.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<Box<Revision>>,
+    /// Set while `spec` has been replaced with the help of that revision.
+    #[serde(skip)]
+    pub specs: Option<std::sync::Arc<Specs>>,
     /// The current or last restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<crate::restore::RestoreStatus>,
-    /// Digest of the spec in force. It identifies the spec from before the edit of a restore.
+    /// Digest of the effective spec, without the edit of a restore that has not completed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spec_digest: Option<String>,
     /// The spec with the edit of a restore, while the one from before has taken its place.

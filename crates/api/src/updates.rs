@@ -50,7 +50,7 @@ impl Effect {
         match self {
             Self::InPlace => "applied in place",
             Self::Policy => "applied in place: governs what the operator does from then on",
-            Self::Rollout => "replaces the affected machines",
+            Self::Rollout => "replaces the affected machines, and waits with them",
             Self::Request => "requests an operation that replaces machines; see the field",
             Self::Immutable => "refused",
         }
@@ -199,6 +199,17 @@ const ROLLOUT: &[&str] = &[
     "workers[].node",
     "workers[].placement",
     "workers[].size",
+];
+
+/// Fields that apply at once, except while an edit at or below the second path waits.
+pub const WAITS_WITH: &[(&str, &str)] = &[
+    // `hardened` includes it.
+    ("controlPlane.encryptionAtRest", "security.hardened"),
+    // A Lab control plane has no anti-affinity.
+    ("controlPlane.replicas", "profile"),
+    // Credentials belong to their source.
+    ("image", "image"),
+    ("workers[].image", "workers[].image"),
 ];
 
 /// An immutable field that is left out of a guest's record unless it is set.

@@ -135,10 +135,11 @@ fn simulate(before: GuestClusterSpec, after: GuestClusterSpec, expected: Effect)
     let mut world = settled(before)?;
     let addons = world.dry_run().0.addons;
     world.edit(|cluster| cluster.spec = after.spec);
-    let (plan, _) = world.dry_run();
-    // The old pool goes only once the new one is usable.
+    let (plan, status) = world.dry_run();
+    // The old pool goes only once the new one is usable, and a new image is imported first.
+    let waits = status.revision.is_some_and(|own| !own.waiting.is_empty());
     let machines = world.running();
-    let replaces_pool = renames_pool
+    let replaces_pool = (renames_pool || waits)
         && world.run_until_settled(200)
         && world.running().len() == machines.len()
         && world.running() != machines;

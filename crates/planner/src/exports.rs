@@ -119,6 +119,7 @@ pub mod class {
     /// Plans a GuestClusterRollout.
     pub mod rollout {
         pub use crate::fleet::class::rollout::refresh::{is_refresh_due, with_refresh};
+        pub use crate::fleet::class::rollout::withdrawal::with_rollouts;
         pub use crate::fleet::class::rollout::{InfraVersions, Input, is_finished, plan, releases};
     }
 }
@@ -158,11 +159,13 @@ pub mod decide {
 
 /// The desired state: a parsed and validated GuestCluster spec.
 pub mod desired {
+    pub use crate::lifecycle::promotion::promote;
     pub use crate::model::default_images::DefaultImages;
     pub use crate::model::desired::{
         Desired, Identity, InForce, NodeSettings, Pool, Settings, SpecErrors,
-        placement_requirements, put_in_force,
+        placement_requirements,
     };
+    pub use crate::model::revision::put_in_force;
 }
 
 /// Disruption reasons, and the quorum and drain rules shared with the Cluster API provider.

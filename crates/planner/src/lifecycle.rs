@@ -16,6 +16,7 @@ pub(crate) mod operator_change;
 pub(crate) mod ownership;
 pub(crate) mod paused_vms;
 pub(crate) mod prerequisites;
+pub(crate) mod promotion;
 pub(crate) mod provision;
 pub(crate) mod record;
 pub(crate) mod scale;

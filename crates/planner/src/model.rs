@@ -26,6 +26,7 @@ pub(crate) mod node_update;
 pub(crate) mod observed;
 pub(crate) mod pod_ids;
 pub(crate) mod restore;
+pub(crate) mod revision;
 pub(crate) mod schedule;
 pub(crate) mod security;
 pub(crate) mod site;

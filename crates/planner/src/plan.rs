@@ -4,7 +4,7 @@ use guestcluster_api::operations::{Activity, Mode};
 use guestcluster_api::{GuestClusterStatus, Reason};
 use k8s_openapi::jiff::Timestamp;
 
-use crate::facts::preflight::version_skew;
+use crate::facts::preflight::candidate_error;
 use crate::facts::{Context, window};
 use crate::features::{
     addons, autoscaling, backup, baking, credentials, drift, etcd, hibernation, isolation,
@@ -12,8 +12,8 @@ use crate::features::{
 };
 use crate::lifecycle::{
     Flow, PlanBuilder, addresses, boot_record, cleanup, deletion, disruption, failover, join,
-    kubeadm, migration_policy, operator_change, ownership, paused_vms, prerequisites, provision,
-    record, storage,
+    kubeadm, migration_policy, operator_change, ownership, paused_vms, prerequisites, promotion,
+    provision, record, storage,
 };
 use crate::model::access::is_unaccepted;
 use crate::model::action::{Action, Plan};
@@ -150,6 +150,7 @@ fn run(context: &Context<'_>) -> Plan {
         }
     }
     restore::decide::report_phase(context, &mut plan);
+    promotion::advise(context, &mut plan);
     // Guests are polled, not watched. Keep their status fresh even when the plan is blocked.
     if context.initialised && !context.desired.is_being_removed() {
         plan.requeue_at(context.in_seconds(60), "guest probe");
@@ -182,8 +183,8 @@ fn finalizer(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
 
 /// A delete-first rollout plans no machine, so `provision` would not report this.
 fn report_held_upgrade(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
-    if let Some(skew) = version_skew(context.desired, context.observed, context.previous) {
-        plan.block_on_user(skew.reason, skew.message);
+    if let Some(error) = candidate_error(context.desired, context.observed, context.previous) {
+        plan.block_on_user(error.reason, error.message);
     }
     let mut blockers = context.creation_blockers.values();
     if let Some(blocker) = blockers.find(|blocker| blocker.reason == Reason::VersionSkew) {

@@ -16,16 +16,17 @@ use crate::facts::kept_address;
 use crate::facts::machines::{MachineView, Phase, machines};
 use crate::facts::ordinals::Ordinals;
 use crate::facts::verdict::Facts;
-use crate::facts::{drain_timeout, endpoint, initialised, mode, newer_settings, release};
+use crate::facts::{drain_timeout, endpoint, initialised, mode, newer_settings};
 use crate::features::{addons, autoscaling, baking, credentials, drift, hibernation, mtu, restore};
 use crate::lifecycle::disruption::{REMEDIATION_RESET_AFTER, remediations};
-use crate::lifecycle::{operator_change, record};
+use crate::lifecycle::{operator_change, promotion, record};
 use crate::manifests;
 use crate::model::access::only_revokes;
 use crate::model::action::{Action, Kind, Plan};
 use crate::model::desired::{Desired, SpecErrors};
 use crate::model::disruption::DisruptionReason;
 use crate::model::observed::Observed;
+use crate::model::revision::inferred::pinned_release;
 use crate::model::version::parse_version;
 
 /// Keeps status from growing without limit when pools are renamed.
@@ -59,6 +60,8 @@ pub fn status(
     let workers = workers(&facts);
     let ready_workers: i32 = workers.iter().map(|pool| pool.ready).sum();
     let (node_images, next_node_image) = baking::choice::statuses(desired, observed, previous, now);
+    let initialised = initialised(previous, &machines);
+    let revision = promotion::status(desired, observed, previous, initialised, now);
     let mut status = GuestClusterStatus {
         observed_generation: Some(desired.identity.generation),
         conditions: Vec::new(),
@@ -66,7 +69,13 @@ pub fn status(
         addons: addons::statuses(desired, observed, previous),
         node_images,
         next_node_image,
-        pinned_release: release::status(desired, observed, previous, facts.mode, now),
+        pinned_release: desired
+            .source
+            .running()
+            .filter(|_| revision.is_some())
+            .map_or_else(|| previous.pinned_release.clone(), pinned_release),
+        revision,
+        specs: None,
         node_image_time: baking::choice::oldest_in_use(observed).map(Time),
         enforced: drift::enforced(observed, previous),
         template_aliases: manifests::template_aliases(desired, observed),
@@ -90,7 +99,7 @@ pub fn status(
             .as_ref()
             .map(endpoint::server),
         version: lowest_version(&control_plane).or_else(|| previous.version.clone()),
-        initialised: initialised(previous, &machines),
+        initialised,
         control_plane,
         workers,
         capacity: conditions::capacity(desired, observed, previous),

@@ -11,6 +11,8 @@ use std::sync::Mutex;
 use guestcluster_api::updates::Effect;
 use guestcluster_testkit::schema::{Circumstance, Edit, Intended, Run, Samples};
 
+type Circumstances = fn(&Edit) -> Vec<Circumstance>;
+
 struct Case<'a> {
     name: String,
     edit: &'a Edit,
@@ -27,9 +29,9 @@ fn edits(base: &str) -> Vec<(String, Vec<Edit>)> {
         .collect()
 }
 
-fn cases<'a>(base: &str, edits: &'a [Edit]) -> Vec<Case<'a>> {
+fn cases<'a>(base: &str, edits: &'a [Edit], circumstances: Circumstances) -> Vec<Case<'a>> {
     let of_edit = |edit: &'a Edit| {
-        Circumstance::of(edit)
+        circumstances(edit)
             .into_iter()
             .map(move |circumstance| Case {
                 name: format!("{} {} {circumstance:?} ({base})", edit.field, edit.verb),
@@ -55,11 +57,14 @@ fn one_and(cases: &mut Vec<Case<'_>>, matches: fn(&Case<'_>) -> bool) {
     cases.retain(|case| Some(hash(case)) == drawn || matches(case));
 }
 
-fn check(base: &str, select: fn(&mut Vec<Case<'_>>)) {
+fn check(base: &str, circumstances: Circumstances, select: fn(&mut Vec<Case<'_>>)) {
     #[allow(clippy::disallowed_methods, reason = "selects tests")]
     let only = std::env::var("GUESTCLUSTER_FIELDS").ok();
     let (edits, intended) = (edits(base), Intended::load());
-    let mut fields: Vec<_> = edits.iter().map(|(_, own)| cases(base, own)).collect();
+    let mut fields: Vec<_> = edits
+        .iter()
+        .map(|(_, own)| cases(base, own, circumstances))
+        .collect();
     for cases in &mut fields {
         match &only {
             Some(only) => cases.retain(|case| only.split(',').any(|part| case.name.contains(part))),
@@ -134,7 +139,7 @@ fn every_field_takes_part() {
 
 #[test]
 fn edited_guest_equals_fresh_one() {
-    check("minimal", |cases| {
+    check("minimal", Circumstance::of, |cases| {
         one_and(cases, |case| {
             case.edit.verb == "remove"
                 && (case.circumstance == Circumstance::Plain || !is_template(case))
@@ -145,15 +150,31 @@ fn edited_guest_equals_fresh_one() {
 #[test]
 #[ignore = "needs time"]
 fn every_edit_in_every_circumstance() {
-    check("minimal", |_| {});
+    check("minimal", Circumstance::of, |_| {});
 }
 
 #[test]
 #[ignore = "needs time"]
 fn every_edit_beside_other_features() {
-    check("featured", |cases| {
+    check("featured", Circumstance::of, |cases| {
         one_and(cases, |case| {
             !is_template(case) || case.circumstance == Circumstance::Blocked
         });
+    });
+}
+
+#[test]
+fn waiting_edit_changes_nothing() {
+    check("minimal", Circumstance::beside_operations, |cases| {
+        one_and(cases, |_| false);
+    });
+}
+
+#[test]
+#[ignore = "needs time"]
+fn every_waiting_edit_beside_every_operation() {
+    check("featured", Circumstance::beside_operations, |cases| {
+        let verb = cases.first().map(|case| case.edit.verb);
+        cases.retain(|case| Some(case.edit.verb) == verb);
     });
 }

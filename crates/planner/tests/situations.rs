@@ -83,6 +83,7 @@ mod upgrades;
 mod upkeep;
 mod velero;
 mod volumes;
+mod waiting_edits;
 mod windows;
 
 use guestcluster_api::GuestCluster;

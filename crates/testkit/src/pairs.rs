@@ -252,7 +252,7 @@ fn follow_advice(world: &mut World) {
     if matches!(
         world.requested_restore(),
         Some(RestorePhase::Failed | RestorePhase::Cancelled)
-    ) && world.is_true(ConditionType::Stalled)
+    ) && world.holds_patch()
     {
         world.step(Step::CancelRestore);
         settle(world);
@@ -285,6 +285,7 @@ fn check_status(world: &World) -> Result<(), String> {
     ensure(
         is_done
             || world.awaits_window()
+            || world.holds_patch()
             || [Hibernated, Paused, Reconciling, Stalled]
                 .into_iter()
                 .any(is),

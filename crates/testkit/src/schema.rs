@@ -14,13 +14,14 @@ mod circumstance;
 mod compare;
 mod fields;
 mod guest;
+mod waiting;
 
 use std::collections::BTreeSet;
 
 use guestcluster_api::updates::immutable_values;
 use serde_json::Value;
 
-pub use circumstance::{Circumstance, Run};
+pub use circumstance::{Circumstance, Origin, Run};
 pub use compare::Intended;
 pub use fields::{Field, Samples};
 pub use guest::offering_samples;

@@ -163,6 +163,7 @@ impl GuestCluster {
     pub fn requested_spec(&self) -> &GuestClusterSpec {
         self.class()
             .and_then(|class| class.requested.as_deref())
+            .or_else(|| Some(&self.status.as_ref()?.specs.as_ref()?.accepted))
             .or_else(|| self.status.as_ref()?.edited_spec.as_deref())
             .unwrap_or(&self.spec)
     }

@@ -42,6 +42,7 @@ guest:
     # A message can quote the add-on's Secret.
     addons: {copy: name phase revision}
     class: {copy: effectiveSince futureRolloutAfter imagesAfter name observedGeneration quota rejection revision, effectiveSpec: *spec}
+    revision: {copy: lost replacing since waiting}
     restore:
       copy: canRollBack discardedMachines firstMachine message phase replacedMachines restartedMachines version volumes
       request: *restore

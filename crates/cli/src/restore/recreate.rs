@@ -204,11 +204,23 @@ pub(super) fn manifest(
     // The class may have moved on, so the version is pinned. Without it, the effective spec is used.
     let drops_class = patch.and_then(|patch| patch.pointer("/spec/classRef")) == Some(&Value::Null);
     if cluster.requested_spec().class_ref.is_some() && !drops_class {
+        let running = cluster.spec.workers.clone();
         cluster.spec = GuestClusterSpec {
             version: cluster.spec.version.clone(),
             class_ref: cluster.requested_spec().class_ref.clone(),
             ..super::revert::without_held_edit(&cluster)?
         };
+        // Those of a waiting upgrade have another version.
+        for pool in cluster
+            .spec
+            .workers
+            .iter_mut()
+            .filter(|pool| pool.image.is_some())
+        {
+            if let Some(old) = running.iter().find(|old| old.name == pool.name) {
+                pool.image.clone_from(&old.image);
+            }
+        }
     }
     cluster
         .spec

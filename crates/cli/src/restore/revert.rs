@@ -6,7 +6,7 @@ use guestcluster_api::GuestClusterSpec;
 use guestcluster_api::restore::{Edit, RestorePhase};
 use kube::ResourceExt;
 use kube::api::{Patch, PatchParams};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::Command;
 
@@ -37,7 +37,9 @@ pub(super) fn patch(cluster: &GuestCluster, edit: Option<&Value>) -> Option<Valu
     let original = json!({ "spec": cluster.requested_spec() });
     let mut edited = original.clone();
     json_patch::merge(&mut edited, edit?);
-    (original != edited).then(|| difference(&edited, &original))
+    // The restore takes a value that already waits only if the patch names its field.
+    let has_waiting = cluster.status.iter().any(|status| status.specs.is_some());
+    (original != edited || has_waiting).then_some(earlier_values(edit?, &original))
 }
 
 /// Returns `spec.restore.revertPatch`. A tenant can write it, so show it before sending it.
@@ -59,17 +61,15 @@ pub(super) fn is_due(cluster: &GuestCluster) -> bool {
     })
 }
 
-/// Returns the smallest merge patch that turns `from` into `to`.
-fn difference(from: &Value, to: &Value) -> Value {
-    let (Some(old), Some(new)) = (from.as_object(), to.as_object()) else {
-        return to.clone();
-    };
-    let changed = old
-        .keys()
-        .chain(new.keys())
-        .filter(|key| from[key] != to[key]);
-    let entries = changed.map(|key| (key.clone(), difference(&from[key], &to[key])));
-    Value::Object(entries.collect::<Map<_, _>>())
+/// Returns the original's value for each field that a merge patch names.
+fn earlier_values(edit: &Value, original: &Value) -> Value {
+    match edit.as_object().filter(|_| original.is_object()) {
+        Some(fields) => fields
+            .iter()
+            .map(|(key, edit)| (key, earlier_values(edit, &original[key])))
+            .collect(),
+        None => original.clone(),
+    }
 }
 
 /// Returns the tenant's spec without an edit that has not taken effect.
@@ -89,7 +89,7 @@ mod tests {
     fn patch_reverts_exactly_the_edit() {
         let original = json!({ "spec": { "version": "v1.37.0", "image": { "registry": "r" } } });
         let cluster = json!({ "metadata": {}, "spec": original["spec"] });
-        let cluster = serde_json::from_value(cluster).unwrap();
+        let mut cluster: GuestCluster = serde_json::from_value(cluster).unwrap();
         let image = json!({ "registry": null, "pvc": { "name": "p" } });
         let edit = json!({ "spec": { "version": "v1.36.3", "image": image } });
         let mut object = original.clone();
@@ -97,5 +97,9 @@ mod tests {
         json_patch::merge(&mut object, &patch(&cluster, Some(&edit)).unwrap());
         assert_eq!(object, original);
         assert_eq!(patch(&cluster, Some(&original)), None);
+        let mut specs = guestcluster_api::status::Specs::default();
+        specs.accepted = cluster.spec.clone();
+        cluster.status.get_or_insert_default().specs = Some(specs.into());
+        assert_eq!(patch(&cluster, Some(&original)), Some(original));
     }
 }

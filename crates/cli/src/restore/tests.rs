@@ -222,6 +222,30 @@ fn recreates_guest_with_or_without_its_class() {
     );
 }
 
+#[test]
+fn recreation_leaves_out_a_waiting_upgrade() {
+    let spec = |version| json!({ "version": version, "workers": [{ "name": "gpu", "replicas": 1, "image": { "registry": version } }] });
+    let mut plain = cluster("Completed");
+    plain["spec"] = spec("v1.37.1");
+    plain["status"]["revision"]["spec"] = spec("v1.36.3").to_string().into();
+    let mut with_class = plain.clone();
+    with_class["status"]["class"]["effectiveSpec"] = plain["spec"].to_string().into();
+    with_class["spec"]["classRef"]["name"] = "standard".into();
+    for saved in [plain, with_class] {
+        let mut header = Header {
+            manifest: Manifest::default(),
+            resources: vec![saved],
+        };
+        (header.manifest.cluster, header.manifest.kubernetes_version) =
+            ("prod".into(), "v1.36.3".into());
+        let spec = &recreate::manifest(&header, RestoreRequest::default(), None).unwrap()["spec"];
+        assert_eq!(
+            [&spec["version"], &spec["workers"][0]["image"]["registry"]],
+            ["v1.36.3"; 2]
+        );
+    }
+}
+
 fn with_admins(groups: &[&str]) -> Value {
     let binding = |group: &&str| json!({ "group": group, "clusterRole": "cluster-admin" });
     let mut cluster = cluster("Completed");

@@ -34,7 +34,7 @@ mod volumes;
 use std::time::Duration;
 
 use guestcluster_api::GuestClusterStatus;
-use guestcluster_planner::desired::{Identity, InForce, SpecErrors};
+use guestcluster_planner::desired::{Identity, InForce, SpecErrors, promote};
 use guestcluster_planner::{Desired, Observed, Plan, plan, plan_for_invalid_spec, report};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::{monotonic, now};
@@ -132,6 +132,12 @@ impl Context {
         let snapshots = &self.memories.snapshots;
         let loan = observe::infra::add_hosts(&mut observed.infra, &self.stores, snapshots, &scope);
         let (now, started) = (now(), monotonic());
+        if let Some(status) = promote(&desired, &observed, &previous, now) {
+            snapshots.take_back(loan, &mut observed.infra);
+            self.reporter().write_status(&scope, &status, state).await?;
+            state.forget_spec();
+            return Ok(Requeue::After(Duration::ZERO));
+        }
         let (plan, status) = if let Some(mut status) = invalid {
             report::add_revocation(&mut status, &desired, &observed, &previous, now);
             (

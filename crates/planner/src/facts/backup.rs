@@ -7,28 +7,33 @@ use guestcluster_api::labels::Role;
 
 use super::Context;
 use crate::model::action::Blocker;
-use crate::model::desired::Pool;
+use crate::model::desired::{Desired, Pool};
 use crate::model::digest::digest;
+use crate::model::observed::Observed;
 use crate::model::volumes::snapshots::Snapshot;
 
-/// Only the first machine of an upgrade waits.
+/// Returns the wait of an upgrade from this version.
+pub(crate) fn before_upgrade(
+    desired: &Desired,
+    observed: &Observed,
+    from: &str,
+) -> Option<Blocker> {
+    let is_backed_up = observed.backups.iter().any(|state| state.covers_spec);
+    let message = format!(
+        "The upgrade from {from} is waiting for a backup: see the BackupHealthy condition, or \
+         set spec.backup.beforeUpgrade to false"
+    );
+    (desired.backup.as_ref()?.before_upgrade && !is_backed_up)
+        .then(|| Blocker::wait(Reason::AwaitingBackup, message))
+}
+
+/// Without a stored revision, an upgrade is in force at once. Its first machine waits instead.
 pub(crate) fn creation_blocker(context: &Context<'_>, pool: &Pool) -> Option<Blocker> {
-    let policy = context.desired.backup.as_ref()?;
     let from = context.old_control_plane_version?;
-    let machines = context.active_machines(&pool.name);
-    let has_begun = machines
-        .iter()
-        .any(|machine| context.matches_template(machine) == Some(true));
-    let is_backed_up = context
-        .observed
-        .backups
-        .as_ref()
-        .is_some_and(|state| state.covers_spec);
-    let applies = policy.before_upgrade && pool.role == Role::ControlPlane && context.initialised;
-    (applies && !has_begun && !is_backed_up).then(|| Blocker::wait(Reason::AwaitingBackup, format!(
-            "The upgrade from {from} is waiting for a backup: see the BackupHealthy condition, or \
-             set spec.backup.beforeUpgrade to false"
-        )))
+    let mut machines = context.active_machines(&pool.name).into_iter();
+    let has_begun = machines.any(|machine| context.matches_template(machine) == Some(true));
+    before_upgrade(context.desired, context.observed, from)
+        .filter(|_| pool.role == Role::ControlPlane && context.initialised && !has_begun)
 }
 
 /// Returns the value of [`labels::BACKUP_FILE`](guestcluster_api::labels::BACKUP_FILE) for a file.

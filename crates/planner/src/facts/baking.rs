@@ -3,7 +3,6 @@
 use guestcluster_api::Reason;
 use k8s_openapi::jiff::Timestamp;
 
-use crate::manifests;
 use crate::model::action::Blocker;
 use crate::model::baking::{fits, predates};
 use crate::model::desired::{Desired, Pool};
@@ -37,31 +36,6 @@ pub(crate) fn blocker(desired: &Desired, observed: &Observed, pool: &Pool) -> Op
         );
         Blocker::for_user(Reason::ImagePending, message)
     })
-}
-
-/// A pool's own image may have been edited to the version that the control plane still waits for.
-pub(super) fn edited_own_image(
-    desired: &Desired,
-    observed: &Observed,
-    pool: &Pool,
-) -> Option<Blocker> {
-    let version = desired.awaited_version().filter(|_| pool.image.is_some())?;
-    let current = manifests::template_hashes(desired, pool);
-    let vms = observed
-        .vms
-        .values()
-        .filter(|vm| vm.meta.pool.as_ref() == Some(&pool.name));
-    let is_edited = match &desired.source.pinned {
-        Some(old) => !old.pools.values().any(|image| *image == pool.image),
-        None => vms
-            .flat_map(|vm| &vm.template_hash)
-            .any(|hash| !current.contains(hash)),
-    };
-    let message = format!(
-        "Pool {} has its own image, and its edit waits for the upgrade to {version}",
-        pool.name
-    );
-    is_edited.then(|| Blocker::wait(Reason::ImagePending, message))
 }
 
 /// Returns whether the disk waits for a source that is gone, and that the guest has left.

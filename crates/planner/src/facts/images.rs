@@ -31,9 +31,6 @@ impl<'a> Images<'a> {
 
     /// Returns why no clone may be requested yet.
     pub(crate) fn blocker(self, pool: &Pool) -> Option<Blocker> {
-        if let Some(blocker) = baking::edited_own_image(self.desired, self.observed, pool) {
-            return Some(blocker);
-        }
         let name = self.source(pool);
         if self.is_imported(&name) {
             return None;

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::Context;
 use crate::model::desired::Desired;
 use crate::model::digest::digest;
-use crate::model::newer_settings::is_known;
+use crate::model::newer_settings::{WAITING_POOL, is_known};
 use crate::model::observed::Observed;
 
 /// Returns the next `status.newerSettings`. Once set it stays, so if only the record has it, an
@@ -72,7 +72,9 @@ pub(crate) fn status(
 }
 
 fn missing(before: &[String], present: &BTreeSet<String>, must_stay: bool) -> BTreeSet<String> {
-    let gone = before.iter().filter(|path| !present.contains(*path));
+    let gone = before
+        .iter()
+        .filter(|path| !present.contains(*path) && *path != WAITING_POOL);
     gone.filter(|path| must_stay || !is_known(path))
         .cloned()
         .collect()

@@ -35,33 +35,40 @@ pub fn preflight_error(
     observed: &Observed,
     status: &GuestClusterStatus,
 ) -> Option<PreflightIssue> {
-    first_error(desired, observed, version_skew(desired, observed, status))
+    error_in_force(desired, observed, status).or_else(|| candidate_error(desired, observed, status))
 }
 
-/// Like [`preflight_error`], but a version that is not in force yet holds up no repair.
+/// Returns why a waiting edit could make no machine.
+pub(crate) fn candidate_error(
+    desired: &Desired,
+    observed: &Observed,
+    status: &GuestClusterStatus,
+) -> Option<PreflightIssue> {
+    let candidate = desired.candidate()?;
+    version_skew(desired, observed, status)
+        .or_else(|| storage_classes(candidate, observed))
+        .or_else(|| {
+            image_namespace(
+                candidate,
+                observed.infra.image_namespace_shared && !observed.infra.next_image_unshared,
+            )
+        })
+}
+
+/// Like [`preflight_error`], but an edit that waits holds up no repair.
 pub(super) fn error_in_force(
     desired: &Desired,
     observed: &Observed,
     status: &GuestClusterStatus,
 ) -> Option<PreflightIssue> {
-    let skew = skew_of(&desired.version, observed, status)
-        .and_then(|_| version_skew(desired, observed, status));
-    first_error(desired, observed, skew)
-}
-
-fn first_error(
-    desired: &Desired,
-    observed: &Observed,
-    skew: Option<PreflightIssue>,
-) -> Option<PreflightIssue> {
     namespace(desired, observed)
         .or_else(|| kubevirt(observed))
-        .or(skew)
+        .or_else(|| skew_of(&desired.version, observed, status))
         .or_else(|| cidr_overlap(desired, observed))
         .or_else(|| overlay_port(desired))
         .or_else(|| site::endpoint_on_host_port(desired, observed))
         .or_else(|| storage_classes(desired, observed))
-        .or_else(|| image_namespace(desired, observed))
+        .or_else(|| image_namespace(desired, observed.infra.image_namespace_shared))
 }
 
 /// Returns the first warning that does not block reconciliation.
@@ -72,7 +79,7 @@ pub(crate) fn preflight_warning(desired: &Desired, observed: &Observed) -> Optio
         .or_else(|| root_disks::not_expanded(desired, observed))
         .or_else(|| site::altered_machine(desired, observed))
         .or_else(|| site::endpoint_on_one_host(desired, observed))
-        .or_else(|| untested_version(&desired.as_requested()))
+        .or_else(|| untested_version(desired.candidate().unwrap_or(desired)))
         .or_else(|| untested_kubevirt(observed))
 }
 
@@ -150,9 +157,9 @@ pub fn cdi_ignores_checksums(release: &str) -> bool {
 }
 
 /// The operator may clone any PVC, so it must check on the tenant's behalf.
-pub(crate) fn image_namespace(desired: &Desired, observed: &Observed) -> Option<PreflightIssue> {
+fn image_namespace(desired: &Desired, is_shared: bool) -> Option<PreflightIssue> {
     let namespace = Vec::from_iter(desired.shared_image_namespaces()).join(" ");
-    (!namespace.is_empty() && !observed.infra.image_namespace_shared).then(|| PreflightIssue {
+    (!namespace.is_empty() && !is_shared).then(|| PreflightIssue {
         reason: Reason::ImageNotShared,
         message: format!(
             "Namespace {namespace} does not share its images: an administrator must run \

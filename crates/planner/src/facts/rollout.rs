@@ -158,22 +158,23 @@ fn is_expiring(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     })
 }
 
-/// Returns the version whose image the pool's rollout waits for. Edits that come with an upgrade may
-/// need it, and would replace each machine twice. Renewals and an earlier upgrade go on.
-fn awaited_upgrade<'a>(context: &Context<'a>, pool: &Pool) -> Option<&'a String> {
-    let version = context.desired.awaited_version()?;
+/// Returns whether the pool's rollout waits for the candidate, which would replace each machine a
+/// second time. Renewals and an earlier upgrade go on.
+fn awaits_candidate(context: &Context<'_>, pool: &Pool) -> bool {
     let can_wait = |m: &MachineView<'_>| {
         context.outdated.get(&m.name).is_none_or(|cause| {
             matches!(cause, Cause::Template | Cause::Requested | Cause::OldImage)
                 && !is_expiring(context, m)
-                && !rotation::is_outdated(context, m)
+                && !super::window::cannot_wait(context, m)
         })
     };
     let mut machines = context.active_machines(&pool.name).into_iter();
     // Outside the window, only what cannot wait is outdated.
     let is_open = context.desired.calendar().wait(context.now).is_none();
-    (is_open && context.old_control_plane_version.is_none() && machines.all(can_wait))
-        .then_some(version)
+    context.desired.candidate().is_some()
+        && is_open
+        && context.old_control_plane_version.is_none()
+        && machines.all(can_wait)
 }
 
 /// Returns the rollout state of a pool.
@@ -196,8 +197,8 @@ pub(super) fn target(context: &Context<'_>, pool: &Pool) -> Target {
     });
     let mut progress = if let Some(cause) = holds.min().flatten() {
         format!("waiting, because {cause}")
-    } else if let Some(version) = awaited_upgrade(context, pool) {
-        format!("waiting for the node image of {version}")
+    } else if awaits_candidate(context, pool) {
+        "waiting for a later edit".to_owned()
     } else if pool.role == Role::Worker && is_control_plane_outdated(context) {
         "waiting for the control-plane rollout".to_owned()
     } else if let Some(&begun) = context.deferred.finishing.get(&pool.name) {

@@ -85,7 +85,7 @@ pub(crate) fn may_add(context: &Context<'_>, pool: &Pool) -> bool {
             && !must_move(context, m)
     };
     members == limits.places
-        && context.desired.awaited_version().is_none()
+        && context.desired.candidate().is_none()
         && all - members < limits.standbys
         && context.may_replace()
         && context.observed.guest.known().is_some()

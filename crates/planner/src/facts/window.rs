@@ -12,7 +12,7 @@ use k8s_openapi::jiff::SignedDuration;
 
 use super::machines::{MachineView, Phase};
 use super::rollout::Cause;
-use super::{Context, count, endpoint, eviction, removal, rotation};
+use super::{Context, count, endpoint, eviction, removal, revision, rotation};
 use crate::model::access::is_provider_removed;
 use crate::model::desired::Pool;
 use crate::model::disruption::DisruptionReason;
@@ -67,8 +67,8 @@ pub(super) fn defer(context: &mut Context<'_>) {
 /// Describes what waits, and until when.
 pub(crate) fn message(context: &Context<'_>) -> Option<String> {
     let (desired, machines) = (context.desired, &context.deferred.machines);
-    let what = if desired.defers_upgrade(context.now) && desired.with_next_image().is_some() {
-        format!("The upgrade to {} waits", desired.requested_version())
+    let mut what = if let Some(edit) = revision::subject(desired) {
+        format!("{edit} waits")
     } else {
         let cause = machines.values().next()?.description();
         format!(
@@ -77,6 +77,12 @@ pub(crate) fn message(context: &Context<'_>) -> Option<String> {
             context.machines.len()
         )
     };
+    if let Some(lack) = revision::lacks(context.images()).filter(|lack| lack.needs_person) {
+        what = format!("{what}. {}", lack.message);
+    }
+    if context.previous.revision.iter().any(|own| own.lost) {
+        what += ". The machines' revision is not stored, so repairs use the edited spec";
+    }
     Some(format!("{what}. {}", desired.calendar().wait(context.now)?))
 }
 
@@ -90,7 +96,7 @@ pub(crate) fn defers_control_plane(context: &Context<'_>) -> bool {
 }
 
 /// A machine's cause is only the first that applies, so this looks at the machine itself.
-fn cannot_wait(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+pub(super) fn cannot_wait(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     let reserve = RENEWAL_RESERVE.min(context.desired.certificate_life / 6);
     let certificate = context.observed.certificates.get(&machine.name);
     let never_worked = !machine.joined_before()
@@ -99,9 +105,11 @@ fn cannot_wait(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     let is_too_new = machine.node.is_some_and(|node| {
         minor_release(&node.kubelet_version) > minor_release(&context.desired.version)
     });
+    // Such a removal began without the window, and ends with its request.
+    let was_requested = machine.previous.is_some_and(|p| p.replacement_requested);
     never_worked
         || is_too_new
-        || machine.removal_reason() == Some(DisruptionReason::Outdated)
+        || (machine.removal_reason() == Some(DisruptionReason::Outdated) && !was_requested)
         || context.desired.asks_to_replace(&machine.name)
         || certificate.is_some_and(|own| own.ends.duration_since(context.now) < reserve)
         || rotation::is_outdated(context, machine)
@@ -134,8 +142,8 @@ fn needs_repair(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
         && removal::of_machine(context, machine, DisruptionReason::Unhealthy).is_ok()
 }
 
-/// No worker of the new version can join an older control plane. If the old images are not
-/// in force, a repair therefore starts its upgrade, and a missing worker continues it.
+/// No worker of the new version can join an older control plane. Once an upgrade is promoted,
+/// a repair or a missing worker therefore continues it.
 fn workers_need_upgrade(context: &Context<'_>) -> bool {
     let has_begun = || {
         let mut machines = context

@@ -1,7 +1,7 @@
 //! Decides which effective spec a guest with a class runs.
 //!
 //! [`admit`] computes `status.class`, and
-//! [`put_in_force`](crate::model::desired::put_in_force) applies it. The
+//! [`put_in_force`](crate::model::revision::put_in_force) applies it. The
 //! rest of the planner sees only effective specs.
 
 mod bounds;

@@ -21,6 +21,7 @@ use crate::lifecycle::scale::plan_sizes;
 use crate::model::desired::{Desired, Pool};
 use crate::model::disruption::DisruptionReason;
 use crate::model::observed::{Infra, Observed};
+use crate::model::revision::hold;
 pub use impact::UsableWorkers;
 use state::State;
 
@@ -81,7 +82,7 @@ pub struct Preview {
 /// Predicts the course of a change.
 pub fn preview(change: &Change<'_>, now: Timestamp) -> Preview {
     let change = &Change {
-        desired: &change.desired.as_requested(),
+        desired: change.desired.candidate().unwrap_or(change.desired),
         ..*change
     };
     let is_new = |after: &Timestamp| {
@@ -100,6 +101,10 @@ pub fn preview(change: &Change<'_>, now: Timestamp) -> Preview {
         .notes
         .extend(postponed.map(|after| format!("spec.rolloutAfter takes effect at {after}")));
     preview.notes.extend(images::warnings(change));
+    let waiting = change.current.and_then(crate::facts::revision::subject);
+    preview.notes.extend(
+        waiting.map(|edit| format!("{edit} already waits. The steps include what remains of it")),
+    );
     let running = change.current.filter(|_| change.status.initialised);
     let old = running.map(|current| &*current.source.spec);
     preview
@@ -279,13 +284,19 @@ fn notes(change: &Change<'_>, context: &Context<'_>) -> Vec<String> {
             .then(|| format!("{}, which may change the steps", machine.state()))
     };
     general
-        .chain(
-            desired
-                .calendar()
-                .wait(context.now)
-                .filter(|_| !context.outdated.is_empty())
-                .or_else(|| desired.calendar().error()),
-        )
+        .chain(window_note(change, context))
         .chain(context.machines.values().filter_map(machine))
         .collect()
+}
+
+fn window_note(change: &Change<'_>, context: &Context<'_>) -> Option<String> {
+    let (spec, calendar) = (&context.desired.source.spec, context.desired.calendar());
+    let held = change
+        .current
+        .and_then(|own| hold(spec, &own.source.spec, change.status));
+    let waits = !context.outdated.is_empty() || held.is_some_and(|(_, fields)| !fields.is_empty());
+    calendar
+        .wait(context.now)
+        .filter(|_| waits)
+        .or_else(|| calendar.error())
 }

@@ -75,6 +75,11 @@ pub fn for_recreation(saved: &GuestCluster) -> String {
     json!(record).to_string()
 }
 
+/// Returns the copy of `status.revision.spec`.
+pub(super) fn revision(desired: &Desired, observed: &Observed) -> Option<String> {
+    Inherited::parse(stored(desired, observed).record.as_deref()).revision
+}
+
 /// Returns whether the guest is being recreated from a backup that has no encryption key.
 pub(crate) fn is_unencrypted(context: &Context<'_>) -> bool {
     Inherited::parse(

@@ -9,6 +9,7 @@ use serde_json::json;
 use super::{Flow, PlanBuilder};
 use crate::facts::images::Images;
 use crate::facts::machines::{MachineView, Phase};
+use crate::facts::preflight::candidate_error;
 use crate::facts::removal::Grounds;
 use crate::facts::{Context, baking};
 use crate::manifests;
@@ -18,11 +19,17 @@ use crate::model::observed::Disk;
 
 const CLONE_TYPE: &str = "cdi.kubevirt.io/cloneType";
 
-/// Imports the golden images of the spec, and those of the next image.
+/// Imports the golden images of the spec, and those that are to follow them.
 pub(crate) fn import_images(context: &Context<'_>, plan: &mut PlanBuilder) {
     let (observed, next) = (context.observed, context.desired.with_next_image());
     let mut seen = BTreeSet::new();
-    for desired in [context.desired].into_iter().chain(next.as_deref()) {
+    let error = candidate_error(context.desired, observed, context.previous);
+    let candidate = context.desired.candidate().filter(|_| error.is_none());
+    for desired in [context.desired]
+        .into_iter()
+        .chain(next.as_deref())
+        .chain(candidate)
+    {
         let images = Images {
             desired,
             ..context.images()

@@ -78,6 +78,7 @@ pub fn golden_names(desired: &Desired) -> BTreeSet<String> {
         .chain(
             edited
                 .chain(desired.with_next_image().as_deref())
+                .chain(desired.candidate())
                 .flat_map(golden_names),
         )
         .collect()

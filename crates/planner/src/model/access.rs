@@ -48,6 +48,13 @@ pub(crate) fn has_provider(control_plane: &ControlPlane) -> bool {
     control_plane.oidc.is_some() || PROVIDER_FLAGS.into_iter().any(is_set)
 }
 
+/// The same for the template of a class.
+pub(crate) fn sets_provider(template: &Value) -> bool {
+    let settings = &template["controlPlane"];
+    let is_set = |flag: &str| !settings["apiServer"]["extraArgs"][flag].is_null();
+    !settings["oidc"].is_null() || PROVIDER_FLAGS.into_iter().any(is_set)
+}
+
 /// Returns whether an API server may still accept a provider, although these settings have none.
 pub(crate) fn is_provider_removed(settings: &ControlPlane, status: &GuestClusterStatus) -> bool {
     status.access.as_ref().is_some_and(|own| own.provider) && !has_provider(settings)
@@ -63,15 +70,10 @@ fn is_waiting(cluster: &GuestCluster) -> bool {
 
 /// Returns whether an edit that is not in force removes the provider.
 pub(crate) fn has_held_provider_removal(cluster: &GuestCluster) -> bool {
-    let is_of_class = |template: Value| {
-        let settings = &template["controlPlane"];
-        let is_set = |flag: &str| !settings["apiServer"]["extraArgs"][flag].is_null();
-        !settings["oidc"].is_null() || PROVIDER_FLAGS.into_iter().any(is_set)
-    };
     is_waiting(cluster)
         && has_provider(&cluster.spec.control_plane)
         && !has_provider(&cluster.requested_spec().control_plane)
-        && !class_template(cluster).is_some_and(is_of_class)
+        && !class_template(cluster).as_ref().is_some_and(sets_provider)
 }
 
 /// Returns the group bindings of the spec in force, without those that have been withdrawn. A

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::autoscaler::AutoscalingStatus;
 use guestcluster_api::spec::WorkerPool;
+use guestcluster_api::{GuestClusterSpec, GuestClusterStatus};
 
 use super::action::Kind;
 use super::desired::{Desired, Pool};
@@ -103,6 +103,31 @@ pub(crate) fn replicas(pool: &WorkerPool, status: Option<&GuestClusterStatus>) -
         (Some(record), None) if record.min_replicas == own => record.replicas,
         _ => own,
     }
+}
+
+/// Returns the size that a new autoscaled pool takes over from one that the same edit has removed.
+pub(crate) fn inherited(
+    spec: &GuestClusterSpec,
+    status: &GuestClusterStatus,
+    pool: &WorkerPool,
+) -> Option<u32> {
+    let range = Range::of(pool)?;
+    let is_new = |own: &&WorkerPool| {
+        let mut known = status.workers.iter().filter(|old| old.name == own.name);
+        own.autoscaling.is_some() && known.all(|old| old.autoscaling.is_none() && old.replicas == 0)
+    };
+    let removed = status
+        .workers
+        .iter()
+        .filter(|old| spec.workers.iter().all(|own| own.name != old.name));
+    let mut pairs = spec
+        .workers
+        .iter()
+        .filter(is_new)
+        .zip(removed.filter_map(|old| old.autoscaling.as_ref()));
+    pairs
+        .find(|(own, _)| own.name == pool.name)
+        .map(|(_, old)| range.clamp(old.replicas))
 }
 
 /// Returns the most machines that a pool can have without an edit.

@@ -122,13 +122,14 @@ impl BakeSettings {
     }
 }
 
-/// Returns those specs of a guest and of its restore that need a baked image.
+/// Returns those specs of a guest, also those that wait, that need a baked image.
 pub fn baked_specs(cluster: &GuestCluster) -> impl Iterator<Item = &GuestClusterSpec> {
     let edited = cluster
         .status
         .iter()
         .filter_map(|status| status.edited_spec.as_deref());
     edited
+        .chain(super::revision::candidate(cluster))
         .chain([&cluster.spec])
         .filter(|spec| spec.image.is_baked())
 }
@@ -167,13 +168,14 @@ pub(crate) fn before_upgrade<'a>(
     candidates.max_by_key(|image| parse_version(&image.version))
 }
 
-/// Returns the image that new machines clone. Status lists that of `spec.version` once it works.
+/// Returns the image that new machines clone.
 pub(crate) fn in_force(cluster: &GuestCluster) -> Option<&NodeImageStatus> {
     let spec = &cluster.spec;
     let status = cluster.status.as_ref().filter(|_| spec.image.is_baked())?;
-    let images = &status.node_images;
-    let requested = images.iter().find(|image| image.version == spec.version);
-    requested.or_else(|| before_upgrade(spec, status, images))
+    status
+        .node_images
+        .iter()
+        .find(|image| image.version == spec.version)
 }
 
 /// A clone may be larger than its source, never smaller.

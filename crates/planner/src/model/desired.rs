@@ -3,7 +3,6 @@
 mod in_force;
 mod pool;
 mod read_only;
-mod release;
 mod requests;
 mod reservations;
 mod validation;
@@ -22,7 +21,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::autoscaling::Images;
 use super::backup::proxy::BackupProxy;
-use super::baking::{self, BakeSettings};
+use super::baking::BakeSettings;
 use super::cidr::Cidr;
 use super::default_images::DefaultImages;
 use super::gateway::Gateway;
@@ -30,11 +29,9 @@ use super::load_balancers::limits::Limits;
 use super::site::helper_pods::HelperPods;
 use super::volumes::CsiSettings;
 
-pub use in_force::{Source, put_in_force};
-pub(crate) use in_force::{reverted, was_in_force};
+pub use in_force::Source;
 pub use pool::{NodeSettings, Pool, placement_requirements};
 pub use read_only::InForce;
-pub(crate) use release::Release;
 
 /// Settings of the operator that a plan depends on.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -207,10 +204,6 @@ fn security(cluster: &GuestCluster) -> guestcluster_api::spec::Security {
     security
 }
 
-fn version_in_force(cluster: &GuestCluster) -> &String {
-    baking::in_force(cluster).map_or(&cluster.spec.version, |image| &image.version)
-}
-
 fn kubeadm_timeout(spec: &GuestClusterSpec) -> SignedDuration {
     let seconds = spec.kubeadm_timeout_seconds.map(i64::from);
     SignedDuration::from_secs(seconds.unwrap_or(guestcluster_bootstrap::DEFAULT_KUBEADM_TIMEOUT))
@@ -271,7 +264,7 @@ impl Desired {
         let desired = Self {
             tenant: spec.tenant.clone().unwrap_or(identity.namespace.clone()),
             identity,
-            version: version_in_force(cluster).clone(),
+            version: spec.version.clone(),
             image: spec.image.clone(),
             image_repository: spec.image_repository.clone(),
             flannel_image: spec.addons.flannel_image.clone(),
@@ -308,10 +301,17 @@ impl Desired {
             source: Source::of(cluster, settings),
             settings: settings.clone(),
         };
-        // An invalid spec must not block deletion.
-        let is_invalid = !errors.is_empty() && !desired.identity.deleting;
-        let errors = is_invalid.then_some(SpecErrors(errors));
-        (desired.pinned(cluster), errors)
+        let errors = desired.errors(errors);
+        (desired, errors)
+    }
+
+    /// An invalid candidate counts too. An invalid spec must not block deletion.
+    fn errors(&self, own: Vec<String>) -> Option<SpecErrors> {
+        let errors = match self.source.candidate.as_deref() {
+            Some(Err(waiting)) => waiting.clone(),
+            _ => SpecErrors(own),
+        };
+        (!errors.0.is_empty() && !self.identity.deleting).then_some(errors)
     }
 
     /// Returns whether the GuestCluster is terminating, and no protection blocks that.
@@ -334,14 +334,7 @@ impl Desired {
     pub fn shared_image_namespaces(&self) -> BTreeSet<&str> {
         let own = &*self.identity.namespace;
         let images = self.pools.iter().map(|pool| self.image_of(pool));
-        // Those of an upgrade are imported while it waits.
-        let next = self
-            .source
-            .pinned
-            .iter()
-            .flat_map(|_| self.source.spec.images());
         images
-            .chain(next)
             .map(|image| {
                 (
                     image.namespace().unwrap_or(own),

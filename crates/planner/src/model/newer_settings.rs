@@ -12,6 +12,9 @@ use serde_json::{Value, json};
 /// `status.newerSettings` knows these, so they need no record. Never add to it.
 const BASELINE: &str = include_str!("newer_settings/baseline.txt");
 
+/// Recorded while a renamed pool waits. It stops an operator without revisions, which would delete the old pool.
+pub(crate) const WAITING_POOL: &str = "status.revision.waiting";
+
 /// The default of each other field of the schema, by path.
 static NEWER: LazyLock<BTreeMap<String, Value>> = LazyLock::new(|| {
     let mut all = BTreeMap::new();
@@ -49,14 +52,22 @@ pub(crate) struct Usage {
 
 impl Usage {
     pub(crate) fn of(cluster: &GuestCluster) -> Self {
-        let (requested, effective) = (cluster.requested_spec(), in_use(&cluster.spec));
+        let spec = super::revision::candidate(cluster).unwrap_or(&cluster.spec);
+        let (requested, effective) = (cluster.requested_spec(), in_use(spec));
+        let specs = cluster.status.iter().flat_map(|status| &status.specs);
+        let holds_pool = specs
+            .flat_map(|own| &own.waiting)
+            .any(|path| path.ends_with(']'));
         Self {
-            requested: if *requested == cluster.spec {
+            requested: if requested == spec {
                 effective.clone()
             } else {
                 in_use(requested)
             },
-            effective,
+            effective: effective
+                .into_iter()
+                .chain(holds_pool.then(|| WAITING_POOL.to_owned()))
+                .collect(),
             consent: cluster.annotations().get(labels::DROP_SETTINGS).cloned(),
         }
     }

@@ -119,6 +119,8 @@ pub struct Observed {
     pub component_failure: Option<String>,
     /// Why user-data cannot be rendered, by pool.
     pub user_data_errors: BTreeMap<String, String>,
+    /// The first such pool of a waiting edit, with its error.
+    pub next_user_data_error: Option<String>,
     /// The digest of the files that a new machine would get from Secrets and ConfigMaps, by pool.
     pub files_digests: BTreeMap<String, String>,
     /// Machines with retained disks, from earlier clusters of the same name.
@@ -266,6 +268,7 @@ pub struct Certificate {
 
 /// State of the infrastructure cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Infra {
     /// The namespace is labelled for guest clusters.
     pub namespace_for_guests: bool,
@@ -285,6 +288,8 @@ pub struct Infra {
     pub cdi: Option<String>,
     /// The namespaces that the images come from are labelled as sources of shared images.
     pub image_namespace_shared: bool,
+    /// A namespace that a waiting edit takes an image from is not.
+    pub next_image_unshared: bool,
     /// The volume modes for which CDI knows an access mode, by StorageClass.
     pub storage_profiles: BTreeMap<String, BTreeSet<String>>,
     /// The provisioner of each StorageClass, as far as CDI has reported it.

@@ -27,6 +27,10 @@ pub(crate) fn opening(
     Ok(openings.into_iter().min().unwrap_or(from).max(from))
 }
 
+pub(crate) const fn can_close(spec: &Maintenance) -> bool {
+    !spec.windows.is_empty() || spec.frozen_until.is_some()
+}
+
 /// When a guest's planned replacements may start.
 #[derive(Clone, Copy)]
 pub(crate) struct Calendar<'a> {
@@ -57,6 +61,20 @@ impl<'a> Calendar<'a> {
             frozen.map_or(from, |until| until.0.max(from)),
         )
         .map_err(|error| format!("spec.maintenance.windows: {error}"))
+    }
+
+    /// Returns whether it is never open together with a fleet rollout's windows.
+    pub(crate) fn misses(self, others: &[Window], mut from: Timestamp) -> bool {
+        // Each round passes an opening of both, so this covers a year of weekly windows.
+        (0..64).all(|_| {
+            let own = self.opening(from).ok();
+            let next = own.and_then(|own| {
+                opening(others, &TimeZone::UTC, own)
+                    .ok()
+                    .filter(|next| *next > own)
+            });
+            next.map(|next| from = next).is_some()
+        })
     }
 
     /// Returns what is wrong with the windows or their zone. They then count as closed.

@@ -16,7 +16,7 @@
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::{GuestCluster, GuestClusterClass, GuestClusterStatus, labels};
 use guestcluster_planner::action::Kind;
-use guestcluster_planner::desired::{Settings, put_in_force};
+use guestcluster_planner::desired::{Settings, promote, put_in_force};
 use guestcluster_planner::observed::Probe;
 use guestcluster_planner::restore::server::SnapshotServer;
 use guestcluster_planner::{Action, Desired, Observed, class, plan, record, report};
@@ -83,6 +83,10 @@ fn reconcile(guest: &mut StoredGuest) -> Vec<Action> {
     settings.default_images.changed = [("flannel".to_owned(), NEWER_FLANNEL.to_owned())].into();
     let desired = Desired::parse(&cluster, &settings).unwrap();
     let previous = cluster.status.as_ref().unwrap();
+    if let Some(status) = promote(&desired, &guest.observed, previous, guest.now) {
+        guest.cluster.status = from_value(json!(status)).unwrap();
+        return reconcile(guest);
+    }
     let mut plan = plan(&desired, &guest.observed, previous, guest.now);
     let status = report::status(&desired, &guest.observed, &plan, previous, guest.now);
     guest.cluster.status = from_value(json!(status)).unwrap();

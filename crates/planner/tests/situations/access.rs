@@ -7,8 +7,8 @@ use guestcluster_api::GuestClusterSpec;
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_planner::credentials::group_bindings;
 use guestcluster_testkit::Step::{
-    AddClass, AddWorker, Backup, BreakSpec, BreakStorageClass, CancelRestore, Hibernate, Inject,
-    LimitQuota, LoseStatus, Orphan, Pause, Restore, Start, Stop,
+    AddClass, AddWorker, Backup, BreakSpec, CancelRestore, Hibernate, Inject, LimitQuota,
+    LoseStatus, Orphan, Pause, Restore, Start, Stop,
 };
 use guestcluster_testkit::pairs::settle;
 use guestcluster_testkit::{Fault, RestoreKind, Step, World};
@@ -270,7 +270,7 @@ fn blocked_deletion_touches_no_guest_that_was_not_taken_back() {
 }
 
 #[rstest]
-#[case::blocked_rollout(&[BreakStorageClass(true)], &[Orphan], BreakStorageClass(false))]
+#[case::blocked_rollout(&[Inject(Fault::ClonesHang, true)], &[Orphan], Inject(Fault::ClonesHang, false))]
 #[case::quota(REJECTED, &[], LimitQuota(false))]
 fn removed_provider_has_no_groups_until_its_api_servers_are_gone(
     #[case] before: &[Step],

@@ -267,6 +267,22 @@ fn own_window_is_neither_failure_nor_blocker() {
     fleet.after(1, WaitingForWindow, "22222");
 }
 
+#[rstest]
+#[case("0 2 * * SAT", Blocked)]
+#[case("0 2 13 * *", WaitingForWindow)]
+fn windows_must_overlap(#[case] own: &str, #[case] phase: RolloutPhase) {
+    let windows = |schedule| json!([{ "schedule": schedule, "durationMinutes": 240 }]);
+    let mut fleet = Fleet::new(&json!({ "windows": windows("0 1 * * MON") }));
+    for guest in &mut fleet.guests {
+        guest.spec.maintenance.windows = from_value(windows(own)).unwrap();
+    }
+    // Before, in and after the rollout's window.
+    for minutes in [0, 90, 600] {
+        let message = fleet.after(minutes, phase, "11111");
+        assert_eq!(message.contains("never overlap"), phase == Blocked);
+    }
+}
+
 fn hibernate(guest: &mut GuestCluster) {
     guest.spec.hibernated = true;
     let conditions = &mut guest.status.as_mut().unwrap().conditions;

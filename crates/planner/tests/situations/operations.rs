@@ -71,7 +71,7 @@ fn refused_patch_is_not_in_force(
     assert!(reverted.is_ready() && reverted.is_true(ConditionType::Accepted));
 
     assert_has(
-        &condition(&world.status(), "Stalled"),
+        &condition(&world.status(), "UpToDate"),
         "--cancel` to revert",
     );
     assert_eq!(world.status().workers_summary.unwrap(), "3/3");

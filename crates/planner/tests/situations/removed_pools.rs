@@ -50,7 +50,7 @@ fn last_drain_timeout_applies_to_the_removal() {
     assert!(!deletes_after(9));
     assert!(deletes_after(10));
     assert!(world.run_until_settled(MAX_TICKS));
-    let status = serde_json::to_string(&world.status()).unwrap();
+    let status = serde_json::to_string(&world.status().workers).unwrap();
     assert!(!status.contains("drainTimeoutSeconds"), "{status}");
 }
 

@@ -248,27 +248,8 @@ fn images_edited_ahead_of_their_version_are_not_pinned() {
     assert_eq!(world.status().version.unwrap(), "v1.37.1");
 }
 
-#[rstest]
-#[case("other", "v1.36.3")]
-#[case("gpu", "v1.37.1")]
-fn pvc_of_both_versions_is_not_pinned(#[case] pvc: &str, #[case] in_force: &str) {
-    use guestcluster_planner::desired::{Desired, Settings};
-    let image = |name| serde_json::json!({ "pvc": { "name": name } });
-    let mut guest = weekly().build();
-    let old = serde_json::json!({
-        "version": "v1.36.3",
-        "image": guest.spec.image,
-        "pools": { "general": image("gpu") },
-    });
-    guest.status.get_or_insert_default().pinned_release = Some(old.to_string());
-    set_release(&mut guest.spec, "v1.37.1", (true, true));
-    guest.spec.workers[0].image = serde_json::from_value(image(pvc)).unwrap();
-    let desired = Desired::parse(&guest, &Settings::default()).unwrap();
-    assert_eq!(desired.version, in_force);
-}
-
 #[test]
-fn repair_does_not_wait_if_the_old_image_is_unknown() {
+fn upgrade_waits_for_a_freeze_of_the_same_edit() {
     let mut world = settled(cluster("prod").workers("general", 1).build());
     let before = instances(&world);
     for step in [
@@ -279,12 +260,16 @@ fn repair_does_not_wait_if_the_old_image_is_unknown() {
         world.step(step);
     }
     until(&mut world, |world| !world.has_node("prod-general-1"));
-    assert_eq!(stopped(&mut world, &before).len(), 2);
+    assert_eq!(stopped(&mut world, &before), ["prod-general-1"]);
 }
 
 #[test]
-fn old_image_that_cannot_be_imported_is_given_up() {
-    let world = awaiting(weekly(), "v1.36.4", (true, false));
+fn revision_without_an_image_says_how_to_promote() {
+    let mut world = awaiting(weekly(), "v1.36.4", (true, false));
+    world.edit(|cluster| cluster.spec.workers[0].replicas = 5);
+    until(&mut world, |world| {
+        world.status().workers[0].last_ordinal == 5
+    });
     let mut observed = world.observe();
     assert_has(&world.dry_run().1.pinned_release.unwrap(), "v1.36.3");
     for image in observed
@@ -299,8 +284,8 @@ fn old_image_that_cannot_be_imported_is_given_up() {
         };
     }
     assert_has(
-        &world.dry_run_with(&observed).1.pinned_release.unwrap(),
-        "v1.36.4",
+        &condition(&world.dry_run_with(&observed).1, "Stalled"),
+        labels::OPEN_UNTIL,
     );
 }
 
@@ -370,4 +355,21 @@ fn renewal_waits_until_it_is_urgent(#[case] days: i64, #[case] waits: bool) {
         certificate.ends = world.now() + SignedDuration::from_hours(24 * days);
     }
     assert_eq!(world.dry_run_with(&observed).0.actions.is_empty(), waits);
+}
+
+#[test]
+fn edit_with_a_missing_file_is_reported_and_not_promoted() {
+    let mut world = settled(weekly().build());
+    world.step(Step::ReplaceWorkers(1, 0));
+    for type_ in ["UpToDate", "Stalled"] {
+        let mut observed = world.observe();
+        observed.next_user_data_error = Some("pool general: no such Secret".to_owned());
+        let status = world.dry_run_with(&observed).1;
+        assert_has(&condition(&status, type_), "no such Secret");
+        assert_eq!(
+            status.revision.unwrap().waiting,
+            ["workers[general].machine"]
+        );
+        skip_to(&mut world, OPENING);
+    }
 }

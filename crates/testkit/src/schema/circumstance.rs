@@ -8,10 +8,10 @@ use guestcluster_api::{ConditionType, GuestClusterSpec};
 use guestcluster_planner::machines::POST_COMMANDS_PERIOD;
 use serde_json::Value;
 
-use super::Edit;
 use super::compare::{differences, losses};
 use super::guest::{apply, finish, fresh, is_finished, running, spec, split};
-use crate::pairs::{run, settle};
+use super::{Edit, waiting};
+use crate::pairs::{Operation, run, settle};
 use crate::world::Contents;
 use crate::{Fault, RestoreKind, Step, World};
 
@@ -34,6 +34,19 @@ pub enum Circumstance {
     Blocked,
     /// In a revision of the guest's class, which is rolled out.
     Revised,
+    /// While the guest is frozen, and until that ends.
+    Waiting(Origin),
+    /// While it is frozen, before an operation and its undo.
+    Beside(Operation, Origin),
+}
+
+/// Where a waiting edit is made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// In the guest's spec.
+    Guest,
+    /// In a revision of its class.
+    Class,
 }
 
 impl Circumstance {
@@ -53,7 +66,22 @@ impl Circumstance {
         all.extend((edit.field != "version").then_some(Self::Reverted));
         all.extend((Effect::of(&edit.field) == Some(Effect::Rollout)).then_some(Self::Blocked));
         all.extend((split(&edit.before)[0] == split(&edit.after)[0]).then_some(Self::Revised));
+        all.extend(waiting::origins(edit).into_iter().map(Self::Waiting));
         all
+    }
+
+    /// Returns one for each operation, if the edit waits.
+    pub fn beside_operations(edit: &Edit) -> Vec<Self> {
+        // Its undo would end the wait.
+        let operations = Operation::ALL
+            .iter()
+            .filter(|own| **own != Operation::CloseWindow);
+        let of = |origin| {
+            operations
+                .clone()
+                .map(move |own| Self::Beside(*own, origin))
+        };
+        waiting::origins(edit).into_iter().flat_map(of).collect()
     }
 }
 
@@ -61,6 +89,7 @@ impl Circumstance {
 #[derive(Default)]
 pub struct Run {
     fresh: BTreeMap<String, Rc<(World, Contents)>>,
+    twins: waiting::Twins,
     /// What went wrong in the current case.
     problems: Vec<String>,
 }
@@ -80,6 +109,9 @@ impl Run {
 
     /// Returns what went wrong, and the guest.
     pub fn case(&mut self, edit: &Edit, circumstance: Circumstance) -> (Vec<String>, World) {
+        if let Circumstance::Beside(operation, origin) = circumstance {
+            return self.twins.compare(edit, operation, origin);
+        }
         let mut world = self.fresh(&edit.before).0.clone();
         world.set_logging(true);
         if apply(&mut world, spec(&edit.before)) {
@@ -94,6 +126,9 @@ impl Run {
             Circumstance::Orphaned => self.orphan(&mut world, edit),
             Circumstance::Reverted => go_halfway(&mut world, edit),
             Circumstance::Revised => revise(&mut world, edit),
+            Circumstance::Waiting(origin) | Circumstance::Beside(_, origin) => self
+                .problems
+                .extend(waiting::wait(&mut world, edit, origin)),
             Circumstance::Blocked => self.block(&mut world, edit),
         }
         let is_reverted = circumstance == Circumstance::Reverted || edit.is_refused();
@@ -102,7 +137,10 @@ impl Run {
         } else {
             &edit.after
         };
-        let is_edited = circumstance != Circumstance::Revised && apply(&mut world, running(last));
+        let is_edited = !matches!(
+            circumstance,
+            Circumstance::Revised | Circumstance::Waiting(Origin::Class)
+        ) && apply(&mut world, running(last));
         if is_edited || !is_finished(&world) {
             finish(&mut world);
         }

@@ -78,3 +78,23 @@
 # CRDs are never pruned, because their objects would go with them.
 - cases: [volumes.snapshots]
   lines: ["guest CustomResourceDefinition/* expected nothing"]
+
+# A requested machine gets the waiting edit.
+- cases: [Beside(Replace]
+  lines: ["done: * prod-general-N"]
+
+# A patch of `workers` replaces the whole list, and so contains the pools' waiting edits.
+- cases: ["workers[]*Beside(RestorePatch", classRef*Beside(RestorePatch]
+  lines: [MachineSet prod.elastic/metadata/annotations]
+
+# These scale the pool of the new name, whose machines may have another size. It does not exist yet.
+- cases: ["workers[].name*Beside(Scale", "workers[].name*Beside(RejectedEdit"]
+  lines: [""]
+
+# A group is not bound while the issuer that it is meant for waits.
+- cases: [oidc.issuerURL*Beside(RemoveGroup]
+  lines: ["undone: guest ClusterRoleBinding//guestcluster:groups:"]
+
+# The class applies at once, and rejects an invalid spec before the planner sees it.
+- cases: [classRef*Beside(InvalidSpec]
+  lines: ["done: status"]

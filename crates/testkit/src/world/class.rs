@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use guestcluster_api::class::AppliedClass;
 use guestcluster_api::{GuestCluster, GuestClusterClass, Reason, labels};
-use guestcluster_planner::class::rollout::{releases, with_refresh};
-use guestcluster_planner::class::{Admission, admit, guest_status, reject};
+use guestcluster_planner::class::rollout::{releases, with_rollouts};
+use guestcluster_planner::class::{Admission, admit, guest_status, refuse_restore, reject};
 use guestcluster_planner::credentials::only_revokes;
 use guestcluster_planner::desired::put_in_force;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -16,8 +16,8 @@ use serde_json::{from_value, json};
 use super::{Fault, World};
 
 pub(super) const CLASS: &str = "standard";
-/// Everything that steps edit.
-const OVERRIDES: [&str; 15] = [
+/// Everything that steps and waiting edits set.
+const OVERRIDES: [&str; 22] = [
     "addons",
     "backup",
     "loadBalancers",
@@ -26,12 +26,19 @@ const OVERRIDES: [&str; 15] = [
     "controlPlane",
     "credentials",
     "hibernated",
+    "imageRepository",
     "maintenance",
+    "maxPerHostPolicy",
     "network",
     "node",
+    "profile",
     "volumes",
     "workers[].autoscaling",
+    "workers[].devices",
+    "workers[].image",
     "workers[].machine",
+    "workers[].node",
+    "workers[].placement",
     "workers[].rollout",
 ];
 
@@ -39,7 +46,19 @@ impl World {
     /// Returns the GuestCluster as the operator's cache has it.
     pub fn in_force(&self) -> Option<Cow<'_, GuestCluster>> {
         let mut cluster = Cow::Borrowed(self.cluster.as_ref()?);
-        if self.class.is_some()
+        // Only to save time: the revision of a settled status is the spec itself.
+        let is_settled = cluster.status.iter().all(|status| {
+            status.observed_generation == cluster.metadata.generation
+                && status.revision.iter().all(|own| own.waiting.is_empty())
+                && (status.revision.is_some() || status.node_images.is_empty())
+                && status
+                    .conditions
+                    .iter()
+                    .all(|c| c.reason != Reason::InvalidSpec.as_str())
+                && status.original_uid.is_none()
+        });
+        if !is_settled
+            || self.class.is_some()
             || cluster
                 .spec
                 .restore
@@ -83,6 +102,15 @@ impl World {
 
     /// Updates `status.class`. Returns whether the reconcile goes on.
     pub(super) fn admit(&mut self) -> bool {
+        self.admit_with(false)
+    }
+
+    /// Moves the guest to its class's current revision, as its turn in a rollout does.
+    pub(crate) fn take_revision(&mut self) {
+        self.admit_with(true);
+    }
+
+    fn admit_with(&mut self, update: bool) -> bool {
         let Some((class, cluster)) = self
             .class
             .as_ref()
@@ -94,9 +122,9 @@ impl World {
             return true;
         }
         let rollout = self.fleet_rollout.as_deref();
-        let update = rollout.is_some_and(|rollout| releases(rollout, class, &cluster));
+        let update = update || rollout.is_some_and(|rollout| releases(rollout, class, &cluster));
         let next = next_class(&cluster, class, update, self.now)
-            .map(|next| with_refresh(next, &cluster, Some(class), rollout.into_iter(), self.now))
+            .map(|next| with_rollouts(next, &cluster, Some(class), rollout.into_iter(), self.now))
             .map(|next| self.validate_merged(&cluster, next));
         let has_spec = next
             .as_ref()
@@ -107,6 +135,12 @@ impl World {
             if let Some(cluster) = &mut self.cluster {
                 cluster.status = status;
             }
+        }
+        let refused = self
+            .in_force()
+            .and_then(|own| refuse_restore(&own, || Some(Vec::new())));
+        if let Some(status) = refused {
+            self.write_status(status);
         }
         has_spec || self.cluster.as_ref().is_some_and(only_revokes)
     }

@@ -58,6 +58,12 @@ impl World {
         Some(accepted.map(|restore| restore.phase).unwrap_or_default())
     }
 
+    /// Whether status reports the edit of a restore that did not complete.
+    pub fn holds_patch(&self) -> bool {
+        let mut conditions = self.status().conditions.into_iter();
+        conditions.any(|c| c.reason == guestcluster_api::Reason::RestoreFailed.as_str())
+    }
+
     /// Returns the patch that reverts the edit of a restore that did not complete.
     fn due_revert(&self) -> Option<String> {
         let has_failed = matches!(

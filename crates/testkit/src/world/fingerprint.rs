@@ -86,6 +86,11 @@ impl World {
         let since_repair = last_repair.map(|time| self.minutes_since(time, 60));
         (known.last_ordinal, known.repairs, since_repair).hash(hasher);
         (status.initialised, &status.version).hash(hasher);
+        status
+            .revision
+            .as_ref()
+            .map(|own| (&own.waiting, &own.replacing))
+            .hash(hasher);
         for image in status
             .node_images
             .iter()

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use guestcluster_api::labels;
 use guestcluster_planner::action::{Kind, Object, UserData, VersionedRef};
-use guestcluster_planner::desired::{Desired, Settings};
 use guestcluster_planner::networks::NicRecord;
 use guestcluster_planner::observed::{
     Disk, Meta, MigrationPolicy, NetworkPolicy, Secret, Service, Slice, Vm, Vmi,
@@ -251,22 +250,7 @@ impl World {
         let known = known().filter(|_| object.body["spec"]["source"]["blank"].is_object());
         let version = self.clone_image(object).or(known);
         // A named image contains the version that it was named with.
-        let version = version.or_else(|| {
-            let cluster = self.in_force()?;
-            Some(
-                if cluster
-                    .status
-                    .iter()
-                    .any(|own| own.pinned_release.is_some())
-                {
-                    Desired::parse_partial(&cluster, &Settings::default())
-                        .0
-                        .version
-                } else {
-                    cluster.spec.version.clone()
-                },
-            )
-        });
+        let version = version.or_else(|| Some(self.in_force()?.spec.version.clone()));
         self.images.extend(meta.machine.clone().zip(version));
         let node_image = text(&object.body["metadata"]["labels"][labels::NODE_IMAGE]);
         let disk = Disk {

@@ -9,7 +9,7 @@ use guestcluster_api::GuestCluster;
 use guestcluster_api::{GuestClusterStatus, names};
 use guestcluster_planner::action::{Action, Executor, FirstBoot, Kind, Outcome, VersionedRef};
 use guestcluster_planner::decide::endpoint::server;
-use guestcluster_planner::desired::{Identity, SpecErrors};
+use guestcluster_planner::desired::{Identity, SpecErrors, promote};
 use guestcluster_planner::observed::{GuestPod, Observed, Probe};
 use guestcluster_planner::plan_for_invalid_spec;
 use guestcluster_planner::{Desired, Plan, plan, report};
@@ -95,7 +95,15 @@ impl World {
         };
         let previous = cluster.status.clone().unwrap_or_default();
         let (desired, errors) = Desired::parse_partial(&cluster, &self.settings());
+        let failures = self.failures;
         let observed = self.view(fault);
+        if let Some(status) = promote(&desired, &observed, &previous, self.now) {
+            // The operator reconciles again at once.
+            self.record("another spec is put in force");
+            self.write_status(status);
+            self.failures = failures;
+            return self.reconcile(fault);
+        }
         let observed = self.with_stale_images(errors.is_none().then_some(&desired), observed);
         self.note_evictions();
         let decide = || decide(&cluster, (&desired, errors.as_ref()), &observed, self.now);
@@ -136,7 +144,7 @@ impl World {
         if let Some(class) = status.class.as_mut().filter(|_| self.class.is_some()) {
             class.requested = None;
         }
-        status.edited_spec = None;
+        (status.edited_spec, status.specs) = (None, None);
         self.former.take_if(|_| status.original_uid.is_some());
         if let Some(cluster) = &mut self.cluster {
             cluster.status = Some(status);

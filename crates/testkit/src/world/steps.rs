@@ -1,5 +1,7 @@
 //! Simulation steps, user actions and run helpers.
 
+use std::borrow::Cow;
+
 use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::requests::Request;
@@ -237,16 +239,28 @@ impl World {
 
     /// Returns the plan and status that a reconcile would produce, without executing it.
     pub fn dry_run(&self) -> (Plan, GuestClusterStatus) {
-        self.dry_run_with(&self.observe())
+        self.dry_run_on(None)
     }
 
     /// Like [`Self::dry_run`], but with the given observed state.
     pub fn dry_run_with(&self, observed: &Observed) -> (Plan, GuestClusterStatus) {
+        self.dry_run_on(Some(observed))
+    }
+
+    fn dry_run_on(&self, given: Option<&Observed>) -> (Plan, GuestClusterStatus) {
+        let observed = &*given.map_or_else(|| Cow::Owned(self.observe()), Cow::Borrowed);
         let previous = self.status();
         let Some(cluster) = &self.in_force() else {
             return (Plan::default(), previous);
         };
         let (desired, errors) = Desired::parse_partial(cluster, &self.settings());
+        if let Some(status) =
+            guestcluster_planner::desired::promote(&desired, observed, &previous, self.now)
+        {
+            let mut world = self.clone();
+            world.write_status(status);
+            return world.dry_run_on(given);
+        }
         super::operator::decide(cluster, (&desired, errors.as_ref()), observed, self.now)
     }
 

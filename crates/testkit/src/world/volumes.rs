@@ -54,7 +54,10 @@ impl World {
 
     pub(super) fn volumes(&self) -> Option<BTreeMap<String, Volume>> {
         let cluster = self.in_force();
-        let images = cluster.iter().flat_map(|cluster| cluster.spec.images());
+        let specs = cluster
+            .iter()
+            .flat_map(|cluster| [&cluster.spec, cluster.requested_spec()]);
+        let images = specs.flat_map(guestcluster_api::GuestClusterSpec::images);
         let of_users = images.filter_map(|image| Some(&image.pvc.as_ref()?.name));
         let pvcs = self.objects.pvcs.keys().chain(of_users);
         let volumes = pvcs.map(|pvc| {

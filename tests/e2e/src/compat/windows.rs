@@ -12,6 +12,7 @@ use super::{NAME, delete, identities, install_release, release, upgrade};
 use crate::audit::{Mark, Write};
 use crate::cluster::{Cluster, READY_TIMEOUT};
 use crate::env::TestEnv;
+use crate::kubectl::kubectl;
 use crate::scenario;
 use crate::suite::Scenario;
 use crate::wait::until;
@@ -25,6 +26,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(edit_waits_under_release, faults, prerequisite),
         scenario!(edit_waits_after_upgrade, faults, prerequisite),
         scenario!(open_window_applies_edit, faults),
+        scenario!(rename_waits_without_its_status, faults),
         scenario!(delete, faults),
     ]
 }
@@ -82,6 +84,33 @@ async fn open_window_applies_edit(env: &TestEnv) -> Result<()> {
         after.contains_key(NEW_WORKER) && after.get(MEMBER) == before.get(MEMBER),
         "expected only a new worker: machines were {before:?} and are {after:?}"
     );
+    Ok(())
+}
+
+/// The lasting record returns a revision that an older CRD would prune.
+async fn rename_waits_without_its_status(env: &TestEnv) -> Result<()> {
+    let cluster = &Cluster::new(env, NAME, NAME);
+    let before = identities(cluster).await?;
+    let pools = json!([{ "name": "renamed", "replicas": 1 }]);
+    cluster
+        .edit(&json!({ "maintenance": window_in(12), "workers": pools }))
+        .await?;
+    wait_until_deferred(cluster).await?;
+    let prune = json!({ "status": { "revision": null } });
+    kubectl(
+        env,
+        &format!(
+            "-n {NAME} patch guestclusters {NAME} --subresource=status --type=merge -p {prune}"
+        ),
+    )
+    .await?;
+    cluster
+        .edit(&json!({ "controlPlane": { "drainTimeoutSeconds": 602 } }))
+        .await?;
+    wait_until_deferred(cluster).await?;
+    let description = env.plugin(&["describe", NAME, "-n", NAME]).await?;
+    ensure!(description.contains("workers[renamed]"), "{description}");
+    ensure!(identities(cluster).await? == before, "the machines changed");
     Ok(())
 }
 

@@ -55,6 +55,7 @@ fn progress(guest: &GuestCluster, has_classes: bool, pool_size: Option<usize>) -
     if let Some(blocker) = ["Paused", "Stalled", "Hibernated"]
         .into_iter()
         .find_map(|type_| find(type_, "True"))
+        .or_else(|| find("UpToDate", "False").filter(|c| c.reason == "RestoreFailed"))
     {
         return Progress::Blocked(show(blocker));
     }

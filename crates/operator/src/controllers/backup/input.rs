@@ -114,7 +114,7 @@ impl Reconcile<'_> {
             objects.push(json!(secret.ok_or(Error::NoSecret(name))?));
         }
         // A missing reference must not prevent the backup of etcd.
-        let (secrets, config_maps) = references(&cluster.spec);
+        let (secrets, config_maps) = all_references(cluster);
         for (name, usage) in secrets {
             objects.extend(usage.select(json!(self.read::<Secret>(name).await?)));
         }
@@ -196,7 +196,22 @@ type Usages<'a> = BTreeMap<&'a str, Usage<'a>>;
 
 /// Returns the Secrets and the ConfigMaps that the spec refers to.
 fn references(spec: &GuestClusterSpec) -> (Usages<'_>, Usages<'_>) {
-    let (mut secrets, mut maps) = (Usages::new(), Usages::new());
+    add_references(spec, Usages::new(), Usages::new())
+}
+
+/// Includes those of a waiting edit, with which a guest of a class is recreated.
+fn all_references(cluster: &InForce) -> (Usages<'_>, Usages<'_>) {
+    let waiting = cluster.status.iter().flat_map(|status| &status.specs);
+    waiting.fold(references(&cluster.spec), |(secrets, maps), specs| {
+        add_references(&specs.candidate, secrets, maps)
+    })
+}
+
+fn add_references<'a>(
+    spec: &'a GuestClusterSpec,
+    mut secrets: Usages<'a>,
+    mut maps: Usages<'a>,
+) -> (Usages<'a>, Usages<'a>) {
     let nodes = spec
         .workers
         .iter()
@@ -270,6 +285,18 @@ impl Usage<'_> {
 mod tests {
 
     use super::*;
+
+    #[test]
+    fn saves_the_references_of_the_revision_and_of_a_waiting_edit() {
+        let spec = |name| json!({ "version": "v1.36.3", "image": { "registry": name, "pullSecret": name } });
+        let status = json!({ "revision": { "spec": spec("old").to_string() } });
+        let guest = json!({ "metadata": {}, "spec": spec("new"), "status": status });
+        let guest = InForce::new(serde_json::from_value(guest).unwrap());
+        assert_eq!(
+            Vec::from_iter(all_references(&guest).0.into_keys()),
+            ["new", "old"]
+        );
+    }
 
     #[test]
     fn saves_labelled_addon_sources_that_fit() {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use guestcluster_api::class::AppliedClass;
 use guestcluster_api::{GuestCluster, Reason};
-use guestcluster_planner::class::rollout::{releases, with_refresh};
+use guestcluster_planner::class::rollout::{releases, with_rollouts};
 use guestcluster_planner::class::{frozen, guest_status, needs_admission, refuse_restore, reject};
 use guestcluster_planner::credentials::only_revokes;
 use guestcluster_planner::desired::InForce;
@@ -88,11 +88,7 @@ impl Admission<'_> {
         {
             return Ok(false);
         }
-        // These results are cached by generation, which a new revision does not change.
-        state.generation = 0;
-        state.user_data_checked = None;
-        state.drift.clear();
-        state.status_written = None;
+        state.forget_spec();
         publish_transitions(self.reporter.events, cluster, &status).await;
         while is_behind(self.reporter.status.expectations, key) {
             tokio::time::sleep(CACHE_POLL).await;
@@ -138,7 +134,7 @@ impl Admission<'_> {
                 .any(|rollout| releases(rollout, class, cluster))
         })?;
         let class = self.stores.class_of(&next);
-        let next = with_refresh(
+        let next = with_rollouts(
             next,
             cluster,
             class.as_deref(),

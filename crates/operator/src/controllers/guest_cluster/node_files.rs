@@ -50,9 +50,27 @@ pub(super) async fn check_user_data(
                 Err(error) => debug!(%error, pool = pool.name, "cannot read node files"),
             }
         }
+        state.next_user_data_error = None;
+        if let Some(next) = desired.candidate() {
+            for pool in &next.pools {
+                if let Ok(Err(reason)) = options_with(infra, next, pool, None, &mut known).await {
+                    state
+                        .next_user_data_error
+                        .get_or_insert(format!("pool {}: {reason}", pool.name));
+                }
+            }
+        }
         state.user_data_checked = Some((generation, monotonic()));
     }
     state.user_data_errors.clone()
+}
+
+/// Adds what [`check_user_data`] has found besides its result.
+pub(super) fn add_results(observed: &mut guestcluster_planner::Observed, state: &ClusterState) {
+    observed.files_digests.clone_from(&state.files_digests);
+    observed
+        .next_user_data_error
+        .clone_from(&state.next_user_data_error);
 }
 
 /// A pool's bootstrap options, with the content of all its files.

@@ -40,7 +40,7 @@ impl Context {
         observed.rejections = state.failed_writes.rejections(monotonic());
         let next = scope.desired.after_restore();
         observed.user_data_errors = node_files::check_user_data(api, next, state).await;
-        observed.files_digests.clone_from(&state.files_digests);
+        node_files::add_results(&mut observed, state);
         let networks = networks::observe(api, &self.stores, next, state);
         observed.networks = Box::pin(networks).await;
         observed.damaged_secrets =

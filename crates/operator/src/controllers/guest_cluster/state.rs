@@ -54,6 +54,8 @@ pub struct ClusterState {
     pub failed_writes: FailedWrites,
     /// Why user-data cannot be rendered, by pool.
     pub user_data_errors: BTreeMap<String, String>,
+    /// The first such pool of a waiting edit, with its error.
+    pub(super) next_user_data_error: Option<String>,
     /// The digest of the files from Secrets and ConfigMaps, by pool.
     pub files_digests: BTreeMap<String, String>,
     /// For which generation of the spec that was checked, and when.
@@ -147,6 +149,12 @@ pub struct Console {
 }
 
 impl ClusterState {
+    /// Drops what is cached by generation, which another spec in force does not change.
+    pub(super) fn forget_spec(&mut self) {
+        (self.generation, self.user_data_checked, self.status_written) = (0, None, None);
+        self.drift.clear();
+    }
+
     /// Records an eviction's outcome and drops expired denials.
     pub fn record_eviction(&mut self, pod: &GuestPod, reason: Option<String>, at: Instant) {
         let fresh = |denial: &EvictionDenial| at.saturating_duration_since(denial.at) < DENIAL_TTL;

@@ -285,6 +285,7 @@ fn is_urgent(before: &GuestClusterStatus, after: &GuestClusterStatus) -> bool {
         |status| condition_status(status, ConditionType::Reconciling).is_some_and(|s| s == "True");
     before.initialised != after.initialised
         || before.credentials != after.credentials
+        || before.revision != after.revision
         || is_dormant(before) != is_dormant(after)
         || Power::of(before) != Power::of(after)
         || (is_reconciling(before) && !is_reconciling(after))

@@ -80,6 +80,14 @@ impl Budget<'_, '_> {
         if machine.adopted && eviction::is_forced(context, machine) {
             return None;
         }
+        // The edit was never promoted.
+        if context.previous.revision.iter().all(|own| own.lost)
+            && let Some(wait) = context.desired.calendar().wait(context.now)
+        {
+            return Some(format!(
+                "the window, because its revision is not stored. {wait}"
+            ));
+        }
         let usable = |pool: &str| self.usable_without(pool, machine);
         // A pool that is short itself waits for no other, so no two can wait for each other.
         if usable(&machine.pool) + u32::from(machine.is_up())

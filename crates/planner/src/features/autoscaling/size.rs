@@ -48,7 +48,7 @@ pub(super) fn grant(
             before.replicas.max(record.min_replicas)
         }
         Some(_) => pool.replicas,
-        None => range.clamp(count(machines.len())),
+        None => range.clamp(count(machines.len()).max(pool.replicas)),
     };
     let request = state.request(context.desired, pool);
     let request = request.filter(|_| before.is_some() && !is_frozen(context));

@@ -6,7 +6,6 @@ use k8s_openapi::jiff::Timestamp;
 
 use crate::facts::baking::progress;
 use crate::facts::images::Images;
-use crate::facts::preflight::version_skew;
 use crate::model::baking::{baked_at, before_upgrade, fits_all, is_restoring, predates};
 use crate::model::desired::{Desired, Pool};
 use crate::model::observed::Observed;
@@ -19,21 +18,23 @@ pub(crate) fn statuses(
     previous: &GuestClusterStatus,
     now: Timestamp,
 ) -> (Vec<NodeImageStatus>, Option<Box<NodeImageStatus>>) {
-    let choose = |desired| {
-        Chooser {
-            desired,
-            observed,
-            previous,
-            now,
-        }
-        .choose()
+    let chooser = |desired| Chooser {
+        desired,
+        observed,
+        previous,
+        now,
     };
-    let (current, next) = choose(desired);
+    let (current, mut next) = chooser(desired).choose();
+    if let Some(candidate) = desired.candidate().filter(|own| own.image.is_baked())
+        && (candidate.version != desired.version || !desired.image.is_baked())
+    {
+        next = chooser(candidate).best(&candidate.version, false);
+    }
     let edited = desired
         .source
         .edited
         .as_ref()
-        .map(|_| choose(desired.after_restore()));
+        .map(|_| chooser(desired.after_restore()).choose());
     let (restored, next_restored) = edited.unwrap_or_default();
     // Reverting an upgrade, or restoring a backup from before it, needs no download.
     let running = parse_version(previous.version.as_ref().unwrap_or(&desired.version))
@@ -47,7 +48,7 @@ pub(crate) fn statuses(
         .max();
     let kept = previous.node_images.iter().filter(|image| {
         let version = parse_version(&image.version);
-        // Listing the image of `spec.version` puts it in force.
+        // To an earlier release, listing the image of `spec.version` puts it in force.
         let is_decided = current.is_some() && image.version == *desired.requested_version();
         !is_decided && (version == last || version == running || has_clone(observed, image))
     });
@@ -89,43 +90,26 @@ impl<'a> Chooser<'a> {
         if !self.desired.image.is_baked() {
             return (None, None);
         }
-        let (version, all) = (self.desired.requested_version(), &self.previous.node_images);
+        let (version, all) = (&self.desired.version, &self.previous.node_images);
         let listed = all.iter().find(|image| image.version == *version);
-        // A machine that boots from the new image has begun the upgrade, though it has no Node yet.
-        let mut filled = self
-            .observed
-            .disks
-            .values()
-            .filter(|disk| disk.is_populated());
-        let has_begun = listed
-            .is_some_and(|new| filled.any(|disk| disk.node_image.as_ref() == Some(&new.name)));
-        let earlier =
-            before_upgrade(&self.desired.source.spec, self.previous, all).filter(|_| !has_begun);
         // A cordoned host is no reason to give an image up.
-        let Some((current, served)) = listed.into_iter().chain(earlier).find_map(|image| {
+        let Some((current, served)) = listed.and_then(|image| {
             let served = self.by_pool(image, |images, pool| images.blocker(pool).is_none());
             served.contains(&true).then_some((image, served))
         }) else {
-            return (self.any(earlier).or(listed).or(earlier), None);
+            return (self.any().or(listed), None);
         };
         // A guest keeps its image, however many are baked after it, until `rolloutAfter` asks for a
         // newer one. Golden images even outlast their source.
-        let has_copies = Some(current) == listed
-            && !self.observed.node_images.baked.contains(current)
+        let has_copies = !self.observed.node_images.baked.contains(current)
             && !predates(&current.name, self.desired.rollout_after, self.now)
             && !self.serves(current).contains(&false);
-        let is_deferred = current.version != *version
-            && (self.desired.defers_upgrade(self.now)
-                || version_skew(self.desired, self.observed, self.previous).is_some())
-            && !is_restoring(&self.desired.source.spec, self.previous);
         match self
             .best(version, false)
             .filter(|best| *best != current && !has_copies)
         {
             Some(best)
-                if !is_deferred
-                    && (self.serves(best).into_iter().zip(served))
-                        .all(|(new, old)| new || !old) =>
+                if (self.serves(best).into_iter().zip(served)).all(|(new, old)| new || !old) =>
             {
                 (Some(best), None)
             }
@@ -134,8 +118,8 @@ impl<'a> Chooser<'a> {
     }
 
     /// Finds an image for a guest that has none that works. Only a new guest can wait for a fresh one.
-    fn any(&self, earlier: Option<&NodeImageStatus>) -> Option<&'a NodeImageStatus> {
-        let (spec, version) = (&self.desired.source.spec, self.desired.requested_version());
+    fn any(&self) -> Option<&'a NodeImageStatus> {
+        let (spec, version) = (&self.desired.source.spec, &self.desired.version);
         let has_failed = progress(self.observed, version).needs_person;
         let is_urgent =
             has_failed || self.previous.initialised || is_restoring(spec, self.previous);
@@ -143,7 +127,7 @@ impl<'a> Chooser<'a> {
             let baked = &self.observed.node_images.baked;
             let recreated = before_upgrade(spec, self.previous, baked)
                 .filter(|_| has_failed && is_restoring(spec, self.previous));
-            self.best(&earlier.or(recreated)?.version, true)
+            self.best(&recreated?.version, true)
         })
     }
 

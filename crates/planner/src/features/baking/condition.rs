@@ -5,7 +5,7 @@ use guestcluster_api::Reason;
 use crate::facts::images::Images;
 use crate::facts::machines::Phase;
 use crate::facts::verdict::{Facts, Verdict, no, yes};
-use crate::facts::{Context, baking};
+use crate::facts::{Context, baking, revision};
 use crate::lifecycle::{Flow, PlanBuilder};
 use crate::model::action::Blocker;
 
@@ -65,34 +65,35 @@ fn requester(facts: &Facts<'_>) -> &'static str {
     }
 }
 
-/// Reports a rollout that waits for its image.
+/// Reports a rollout that waits for its promotion, or for a fresh image.
 pub(crate) fn refresh(facts: &Facts<'_>) -> Option<Verdict> {
-    let (reason, need) = match facts.desired.awaited_version() {
-        Some(version) => (
+    if let Some(edit) = revision::subject(facts.desired) {
+        if let Some(wait) = facts.desired.calendar().wait(facts.now) {
+            return Some(no(Reason::AwaitingWindow, format!("{edit} waits. {wait}")));
+        }
+        let cause = revision::lacks(images(facts)).map(|lack| format!(". {}", lack.message));
+        let (version, cause) = (&facts.desired.version, cause.unwrap_or_default());
+        return Some(no(
             Reason::Outdated,
-            format!(
-                "The upgrade to {version} waits for its node image, and repairs use {}",
-                facts.desired.version
-            ),
-        ),
-        None if baking::awaits_fresh_image(facts.desired, facts.now) => (
+            format!("{edit} waits, and repairs use {version} as before{cause}"),
+        ));
+    }
+    baking::awaits_fresh_image(facts.desired, facts.now).then(|| {
+        let (who, cause) = (requester(facts), awaited(images(facts)).message);
+        no(
             Reason::ImagePending,
-            format!("{} needs a fresh node image", requester(facts)),
-        ),
-        None => return None,
-    };
-    Some(no(
-        reason,
-        format!("{need}. {}", awaited(images(facts)).message),
-    ))
+            format!("{who} needs a fresh node image. {cause}"),
+        )
+    })
 }
 
-/// Stalls a guest that has nothing left to do but an upgrade whose image fails. That halts a fleet rollout.
+/// Stalls a guest that has nothing left to do but an edit whose image fails. That halts a fleet rollout.
 pub(crate) fn report_failed_upgrade(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
-    if context.desired.awaited_version().is_some()
-        && context.initialised
+    let is_open = context.desired.calendar().wait(context.now).is_none();
+    if context.initialised
+        && (is_open || context.desired.awaited_version().is_some())
         && context.machines.values().all(|m| m.phase() == Phase::Ready)
-        && let Some(blocker) = Some(awaited(context.images())).filter(|b| b.needs_person)
+        && let Some(blocker) = revision::lacks(context.images()).filter(|b| b.needs_person)
     {
         plan.block_once(blocker);
     }

@@ -11,5 +11,8 @@ use crate::model::restore;
 pub(crate) fn outage(facts: &Facts<'_>) -> Option<Verdict> {
     let is_joining = restore::phase(facts.status)? == RestorePhase::Joining;
     let current = progress(facts).filter(|_| is_joining || !facts.status.initialised);
-    blocked_by(facts, &[Reason::RestoreFailed]).or(current)
+    let runs_as_before = facts.status.initialised && facts.desired.source.is_earlier;
+    blocked_by(facts, &[Reason::RestoreFailed])
+        .filter(|_| !runs_as_before)
+        .or(current)
 }

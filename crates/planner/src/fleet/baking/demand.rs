@@ -15,6 +15,7 @@ use crate::model::baking::{
     predates,
 };
 use crate::model::digest::digest;
+use crate::model::revision::candidate;
 
 /// Where a bake would run for one guest. No guest has a say in what is installed.
 pub(super) struct Request {
@@ -95,18 +96,15 @@ impl<'a> Demand<'a> {
             });
             self.kept.extend(fallbacks.map(|image| id(image)));
         }
-        let requested = baked_specs(guest).map(|spec| {
-            (
-                spec,
-                &spec.version,
-                spec.rollout_after.as_ref().map(|time| time.0),
-            )
-        });
-        // Repairs need the old version while an upgrade waits.
-        let held = current.filter(|image| image.version != guest.spec.version);
-        for (spec, version, after) in
-            requested.chain(held.map(|image| (&guest.spec, &image.version, None)))
-        {
+        for spec in baked_specs(guest) {
+            // Any image of the old version will do for repairs while an upgrade waits.
+            let version = &spec.version;
+            let is_left = candidate(guest).is_some_and(|next| next.version != *version);
+            let after = spec
+                .rollout_after
+                .as_ref()
+                .map(|time| time.0)
+                .filter(|_| !is_left);
             let future = after.filter(|after| *after > now);
             self.next_refresh = future.into_iter().chain(self.next_refresh).min();
             let suitable = usable.iter().filter(|image| {

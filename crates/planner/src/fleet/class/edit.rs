@@ -5,7 +5,7 @@ use guestcluster_api::GuestCluster;
 use guestcluster_api::class::{AppliedClass, BeforeRestore};
 use guestcluster_api::restore::Edit;
 
-use crate::model::desired::{reverted, was_in_force};
+use crate::model::revision::inferred::{reverted, was_in_force};
 
 /// Returns the `status.class` that `decide` gives the guest, after undoing a withdrawn edit.
 pub(super) fn track(
@@ -66,7 +66,7 @@ fn unedited(cluster: &GuestCluster) -> Option<GuestCluster> {
     }
     earlier.spec.class_ref = class;
     let status = earlier.status.as_mut()?;
-    status.edited_spec = None;
+    (status.edited_spec, status.specs) = (None, None);
     if let Some(class) = &mut status.class {
         (class.requested, class.before_restore) = (None, None);
     }

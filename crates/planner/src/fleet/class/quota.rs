@@ -6,6 +6,8 @@ use guestcluster_capacity::Quantity;
 
 use super::{Admission, Checked, tenant_of};
 use crate::model::autoscaling;
+use crate::model::revision::{candidate, hold};
+use crate::model::window::can_close;
 
 /// Returns the number of guests, vCPUs and bytes of memory that a spec can grow to.
 fn usage(spec: &GuestClusterSpec, status: Option<&GuestClusterStatus>) -> [Quantity; 3] {
@@ -30,8 +32,22 @@ pub(super) fn check(
     before: Option<&GuestClusterSpec>,
     after: &GuestClusterSpec,
 ) -> Checked<()> {
-    let own = |spec| usage(spec, input.cluster.status.as_ref());
-    let (before, after) = (before.map(own).unwrap_or_default(), own(after));
+    // Replicas apply at once, also to machines whose smaller size waits.
+    let (running, status) = (&input.cluster.spec, input.cluster.status.as_ref());
+    let can_wait =
+        before.is_some() && (can_close(&after.maintenance) || after.version != running.version);
+    let most = |spec| {
+        let held = status
+            .filter(|_| can_wait)
+            .and_then(|status| hold(spec, running, status));
+        let (held, own) = (
+            held.map(|(held, _)| usage(&held, status))
+                .unwrap_or_default(),
+            usage(spec, status),
+        );
+        [0, 1, 2].map(|index| held[index].max(own[index]))
+    };
+    let (before, after) = (before.map(most).unwrap_or_default(), most(after));
     let units = |number: u32| Quantity::units(number.into());
     let limits = [
         ("guests", quota.guests.map(units)),
@@ -79,7 +95,7 @@ pub(super) fn check(
     Ok(())
 }
 
-/// While a restore's edit can be reverted, the guest may end up with either spec.
+/// While an edit waits or can be reverted, the guest may end up with either spec.
 fn reserved(guest: &GuestCluster, resource: usize) -> Quantity {
     let both = guest.class().and_then(|class| {
         Some([
@@ -87,7 +103,11 @@ fn reserved(guest: &GuestCluster, resource: usize) -> Quantity {
             class.spec()?,
         ])
     });
-    let specs = both.iter().flatten().chain([&guest.spec]);
+    let specs = both
+        .iter()
+        .flatten()
+        .chain([&guest.spec])
+        .chain(candidate(guest));
     specs
         .map(|spec| usage(spec, guest.status.as_ref())[resource])
         .max()

@@ -6,6 +6,7 @@
 mod gates;
 mod progress;
 pub(crate) mod refresh;
+pub(crate) mod withdrawal;
 
 use guestcluster_api::rollout::{
     GuestClusterRolloutStatus, GuestProgress, GuestState, RolloutPhase, qualified_name,
@@ -189,7 +190,7 @@ fn advance(input: &Input<'_>, members: &mut [Member<'_>]) -> Outcome {
         );
     }
     if let Some(outcome) = closed {
-        return outcome;
+        return never_starts(input, members, last_wave.is_none()).unwrap_or(outcome);
     }
     if last_wave.is_none()
         && let Some(outcome) = start_canaries(input, members)
@@ -213,6 +214,21 @@ fn advance(input: &Input<'_>, members: &mut [Member<'_>]) -> Outcome {
                 )
             })
     })
+}
+
+/// The rollout's next window is an empty promise if no guest of the next stage shares one.
+fn never_starts(
+    input: &Input<'_>,
+    members: &mut [Member<'_>],
+    needs_canary: bool,
+) -> Option<Outcome> {
+    let canaries = &input.rollout.spec.canary_selector;
+    let is_next =
+        |m: &&mut Member<'_>| m.is_waiting() && (!needs_canary || canaries.matches(m.guest));
+    let mut next = members.iter_mut().filter(is_next).peekable();
+    next.peek()?;
+    next.all(|member| member.never_starts(input))
+        .then(|| blocked("No guest can be updated", members))
 }
 
 /// Returns `None` if an earlier rollout has already updated the canaries.

@@ -9,6 +9,7 @@ use guestcluster_api::status::{
 };
 use guestcluster_api::{GuestClusterStatus, names};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use crate::facts::Context;
 use crate::facts::machines::Phase;
@@ -16,6 +17,10 @@ use crate::facts::newer_settings;
 use crate::lifecycle::storage::outdated_disks;
 use crate::manifests;
 use crate::model::access::has_provider;
+use crate::model::window::can_close;
+
+/// All annotations of an object may have 256 KiB.
+const MAX_REVISION_BYTES: usize = 128 * 1024;
 
 /// The value of the `guestcluster.dev/record` annotation.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -53,6 +58,9 @@ pub(super) struct Inherited {
     /// While a restore's edit can be reverted.
     #[serde(skip_serializing_if = "Option::is_none")]
     spec_digest: Option<String>,
+    /// `status.revision.spec`, where `spec` can differ from it for long.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) revision: Option<String>,
     /// `status.access.provider`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     provider: bool,
@@ -104,6 +112,17 @@ impl Inherited {
             newer_settings: newer_settings::to_record(context),
             address_change: status.address_change.clone(),
             spec_digest: status.spec_digest.clone().filter(|_| has_edit),
+            revision: status
+                .revision
+                .as_ref()
+                .filter(|own| {
+                    has_edit
+                        || !own.waiting.is_empty()
+                        || can_close(&desired.source.spec.maintenance)
+                        || desired.is_being_removed()
+                })
+                .and_then(|own| own.spec.clone())
+                .filter(|text| json!(text).to_string().len() <= MAX_REVISION_BYTES),
             provider: status.access.as_ref().is_some_and(|own| own.provider),
             groups: self.has_only_groups(context),
             ..Self::sizes(status)

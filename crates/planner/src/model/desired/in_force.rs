@@ -1,4 +1,4 @@
-//! Decides which spec a guest runs. Everything that reads a GuestCluster does so after [`put_in_force`].
+//! The specs beside the one in force: its candidate, and the one that a restore would build.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -6,79 +6,24 @@ use std::sync::Arc;
 
 use guestcluster_api::class::Rejection;
 use guestcluster_api::restore::{Edit, RestorePhase};
-use guestcluster_api::status::NodeImageStatus;
+use guestcluster_api::status::{NodeImageStatus, Specs};
 use guestcluster_api::{GuestCluster, GuestClusterSpec};
 use k8s_openapi::jiff::Timestamp;
-use serde_json::json;
 
 use super::pool::Pool;
 use super::requests::Requests;
-use super::{Desired, Release, Settings, SpecErrors};
+use super::{Desired, Settings, SpecErrors};
 use crate::model::newer_settings::Usage;
-use crate::model::{access, baking, digest};
-
-/// Replaces `spec` with the one that its class has accepted, and without an edit that waits for a
-/// restore. Outside a cache, use [`InForce`](super::InForce), which cannot be written back.
-pub fn put_in_force(cluster: &mut GuestCluster) {
-    cluster.apply_class();
-    if cluster.restore_edit() == Edit::Held
-        && let Some(before) = before_edit(cluster)
-        && let Some(status) = &mut cluster.status
-    {
-        let edited = std::mem::replace(&mut cluster.spec, before);
-        status.edited_spec.get_or_insert_with(|| Arc::new(edited));
-    }
-}
-
-/// No admission sees inside `revertPatch`, so it counts only if it yields a spec that was in force.
-fn before_edit(cluster: &GuestCluster) -> Option<GuestClusterSpec> {
-    let (spec, reverted) = (&cluster.spec, reverted(cluster)?);
-    let rollout_after = reverted.rollout_after.clone();
-    let mut before = if let Some(class) = cluster.class() {
-        class.before_restore.as_ref()?.class()?.spec_with(spec)?
-    } else {
-        reverted.with_operations_of(spec)
-    };
-    before.rollout_after = match cluster.class() {
-        Some(class) => class.rollout_after(rollout_after),
-        None => rollout_after,
-    };
-    before.credentials.kubeconfig_generation = spec.credentials.kubeconfig_generation;
-    was_in_force(cluster, &before).then_some(before)
-}
-
-/// Applies `revertPatch`. Trust the result only if it [`was_in_force`].
-pub(crate) fn reverted(cluster: &GuestCluster) -> Option<GuestClusterSpec> {
-    let patch = cluster.spec.restore.as_ref()?.revert_patch.as_ref()?;
-    let mut object = json!({ "spec": cluster.requested_spec() });
-    json_patch::merge(&mut object, &serde_json::from_str(patch).ok()?);
-    serde_json::from_value(object.get_mut("spec")?.take()).ok()
-}
-
-/// Returns whether this is the last spec that the guest ran without the edit of a restore.
-pub(crate) fn was_in_force(cluster: &GuestCluster, spec: &GuestClusterSpec) -> bool {
-    let known = cluster
-        .status
-        .as_ref()
-        .and_then(|status| status.spec_digest.as_ref());
-    known.is_some_and(|known| *known == digest(spec))
-}
+use crate::model::revision::inferred::{digest, reverted};
+use crate::model::{access, baking, revision};
 
 /// A class may also reject something else, such as its own next revision or an earlier edit.
 fn rejected_edit(cluster: &GuestCluster) -> Option<Box<Rejection>> {
     let rejection = cluster.class()?.rejection.as_ref()?;
     let edited = cluster.status.as_ref()?.edited_spec.as_ref()?;
     let needs_admission = digest(&reverted(cluster)?) != digest(cluster.requested_spec());
-    (needs_admission && was_in_force(cluster, edited)).then(|| Box::new(rejection.clone()))
-}
-
-/// Omits what takes effect whichever spec is in force.
-fn digest(spec: &GuestClusterSpec) -> String {
-    let mut spec = spec
-        .clone()
-        .with_operations_of(&GuestClusterSpec::default());
-    spec.credentials.kubeconfig_generation = 0;
-    digest::digest(&serde_json::to_string(&spec).unwrap_or_default(), 32)
+    (needs_admission && digest(edited) == digest(&cluster.spec))
+        .then(|| Box::new(rejection.clone()))
 }
 
 /// The spec that a [`Desired`] was parsed from, and the one that waits to follow it.
@@ -94,8 +39,9 @@ pub struct Source {
     pub(crate) node_image: Option<NodeImageStatus>,
     /// The one whose golden images are prepared.
     pub(crate) next_node_image: Option<Box<NodeImageStatus>>,
-    /// The version and named images in force, while those of `spec` wait.
-    pub(crate) pinned: Option<Box<Release>>,
+    specs: Option<Arc<Specs>>,
+    /// The spec that waits to be promoted.
+    pub(super) candidate: Option<Box<Result<Desired, SpecErrors>>>,
     /// The image refresh of its class, and the tenant's `rolloutAfter` that it may have replaced.
     refresh: Option<(Timestamp, Option<Timestamp>)>,
     /// `spec` is the one from before a held edit.
@@ -113,7 +59,7 @@ pub struct Source {
 impl Source {
     pub(super) fn of(cluster: &GuestCluster, settings: &Settings) -> Self {
         let (edit, status) = (cluster.restore_edit(), cluster.status.as_ref());
-        let edited = status.and_then(|status| status.edited_spec.as_ref());
+        let edited = status.and_then(|status| status.edited_spec.as_deref());
         let is_verified = status
             .and_then(|status| status.restore.as_ref())
             .is_none_or(|last| {
@@ -122,12 +68,19 @@ impl Source {
                         || (request.id == last.request.id && last.phase == RestorePhase::Verifying)
                 })
             });
-        let parse = |spec: &Arc<GuestClusterSpec>| {
+        let parse = |spec: &GuestClusterSpec| {
             let mut cluster = cluster.clone();
-            cluster.spec = GuestClusterSpec::clone(spec);
-            cluster.status.get_or_insert_default().edited_spec = None;
+            cluster.spec = spec.clone();
+            let status = cluster.status.get_or_insert_default();
+            (status.edited_spec, status.specs) = (None, None);
             Box::new(Desired::parse(&cluster, settings))
         };
+        let mut candidate = revision::candidate(cluster).map(parse);
+        if let Some(Ok(Desired { source, .. })) = candidate.as_deref_mut()
+            && let Some(next) = source.next_node_image.take()
+        {
+            source.node_image = Some(*next);
+        }
         let rotation = cluster.requested_spec().credentials.rotation;
         Self {
             spec: Arc::new(cluster.spec.clone()),
@@ -143,7 +96,8 @@ impl Source {
                 .filter(|next| {
                     cluster.spec.image.is_baked() && next.version == cluster.spec.version
                 }),
-            pinned: None,
+            specs: status.and_then(|status| status.specs.clone()),
+            candidate,
             refresh: cluster.class().and_then(|class| {
                 let own = cluster.requested_spec().rollout_after.as_ref();
                 Some((class.images_after.as_ref()?.0, own.map(|time| time.0)))
@@ -158,7 +112,22 @@ impl Source {
 
     /// Returns `status.specDigest`, unless the previous one must stay.
     pub(crate) fn digest(&self) -> Option<String> {
-        (self.edit == Edit::None).then(|| digest(&self.spec))
+        let candidate = self
+            .specs
+            .as_ref()
+            .map_or(&*self.spec, |specs| &specs.candidate);
+        (self.edit == Edit::None).then(|| digest(candidate))
+    }
+
+    /// Returns the revision to store, unless the spec from before a restore's edit is unknown.
+    pub(crate) fn running(&self) -> Option<&GuestClusterSpec> {
+        let known = self.specs.as_ref().map(|specs| &*specs.running);
+        known.or((self.edit == Edit::None).then_some(&self.spec))
+    }
+
+    /// Returns the fields whose edits wait.
+    pub(crate) fn waiting(&self) -> &[String] {
+        self.specs.as_ref().map_or(&[], |specs| &specs.waiting)
     }
 }
 
@@ -171,48 +140,33 @@ impl Desired {
         }
     }
 
-    /// Returns `spec.version` while it waits for its image or window. [`Self::version`] is the old one meanwhile.
-    pub(crate) fn awaited_version(&self) -> Option<&String> {
-        let requested = &self.source.spec.version;
-        (self.source.pinned.is_some() || self.source.node_image.as_ref()?.version != *requested)
-            .then_some(requested)
+    /// Returns the spec that waits to be promoted.
+    pub fn candidate(&self) -> Option<&Self> {
+        self.source.candidate.as_deref()?.as_ref().ok()
     }
 
-    /// Returns `spec.version`, even while it waits for its image.
+    /// Returns the version of an upgrade that waits. [`Self::version`] is the old one meanwhile.
+    pub(crate) fn awaited_version(&self) -> Option<&String> {
+        let waits = self.source.waiting().iter().any(|path| path == "version");
+        waits.then_some(&self.candidate()?.version)
+    }
+
+    /// Returns `spec.version`, even while it waits.
     pub fn requested_version(&self) -> &String {
         self.awaited_version().unwrap_or(&self.version)
-    }
-
-    /// Assumes that the image of `spec.version` has arrived.
-    pub(crate) fn as_requested(&self) -> Cow<'_, Self> {
-        let mut desired = Cow::Borrowed(self);
-        if let Some(version) = self.awaited_version() {
-            let desired = desired.to_mut();
-            desired.unpin();
-            (desired.version, desired.source.node_image) = (version.clone(), None);
-        }
-        desired
     }
 
     /// Assumes that this baked image is in force.
     pub(crate) fn with_image(&self, image: &NodeImageStatus) -> Cow<'_, Self> {
         let mut desired = Cow::Borrowed(self);
         if self.source.node_image.as_ref() != Some(image) {
-            let desired = desired.to_mut();
-            if image.version != desired.version {
-                desired.unpin();
-            }
-            (desired.version, desired.source.node_image) =
-                (image.version.clone(), Some(image.clone()));
+            desired.to_mut().source.node_image = Some(image.clone());
         }
         desired
     }
 
-    /// Assumes that the guest has moved to its next image.
+    /// Assumes that the guest has moved to a fresher image of its version.
     pub(crate) fn with_next_image(&self) -> Option<Cow<'_, Self>> {
-        if self.source.pinned.is_some() && !self.image.is_baked() {
-            return Some(self.as_requested());
-        }
         let next = self.source.next_node_image.as_deref()?;
         (self.source.node_image.as_ref() != Some(next)).then(|| self.with_image(next))
     }

@@ -151,18 +151,22 @@ pub(super) fn pools(
         drain_timeout: drain_timeout(control_plane.drain_timeout_seconds),
     }];
     let workers = spec.workers.iter();
-    pools.extend(workers.map(|worker| worker_pool(worker, node(&worker.node), status, errors)));
+    pools.extend(
+        workers.map(|worker| worker_pool(spec, worker, node(&worker.node), status, errors)),
+    );
     pools
 }
 
 fn worker_pool(
+    spec: &GuestClusterSpec,
     worker: &WorkerPool,
     node: NodeSettings,
     status: Option<&GuestClusterStatus>,
     errors: &mut Vec<String>,
 ) -> Pool {
     let path = format!("spec.workers[{}]", worker.name);
-    let replicas = autoscaling::replicas(worker, status);
+    let inherited = status.and_then(|status| autoscaling::inherited(spec, status, worker));
+    let replicas = inherited.unwrap_or_else(|| autoscaling::replicas(worker, status));
     let (max_surge, max_unavailable) = rollout(&path, worker, replicas, errors);
     check_labels_and_taints(&path, worker, errors);
     Pool {

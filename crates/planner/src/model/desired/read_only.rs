@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use guestcluster_api::GuestCluster;
 
-use super::in_force::put_in_force;
+use crate::model::revision::put_in_force;
 
 /// A GuestCluster whose `spec` is the one that it runs, which may not be the one that is stored.
 ///
@@ -26,7 +26,7 @@ use super::in_force::put_in_force;
 pub struct InForce(Arc<GuestCluster>);
 
 impl InForce {
-    /// Applies the class, and takes out an edit that waits for a restore.
+    /// Applies the class, and takes out the edits that wait.
     pub fn new(mut stored: GuestCluster) -> Self {
         put_in_force(&mut stored);
         Self(Arc::new(stored))
@@ -42,7 +42,7 @@ impl InForce {
         let mut stored = GuestCluster::clone(self);
         stored.spec.clone_from(self.requested_spec());
         if let Some(status) = &mut stored.status {
-            status.edited_spec = None;
+            (status.edited_spec, status.specs) = (None, None);
             if let Some(class) = &mut status.class {
                 class.requested = None;
             }

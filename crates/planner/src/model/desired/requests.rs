@@ -12,7 +12,7 @@ use crate::model::window::Calendar;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Requests {
     /// The guest's UID, by machine.
-    replace: BTreeMap<String, String>,
+    pub(crate) replace: BTreeMap<String, String>,
     /// The VMI's UID, by machine.
     pub(crate) restart: BTreeMap<String, String>,
     pub(crate) open_until: Option<String>,
@@ -45,13 +45,5 @@ impl Desired {
             spec: &self.source.spec.maintenance,
             open_until: self.source.requests.open_until.as_ref(),
         }
-    }
-
-    /// Returns whether the guest stays on the images of its old version, so that it can be
-    /// repaired and scaled until its window opens. A pool's own image has an earlier value only if pinned.
-    pub(crate) fn defers_upgrade(&self, now: k8s_openapi::jiff::Timestamp) -> bool {
-        self.awaited_version().is_some()
-            && (self.source.pinned.is_some() || self.pools.iter().all(|pool| pool.image.is_none()))
-            && self.calendar().wait(now).is_some()
     }
 }

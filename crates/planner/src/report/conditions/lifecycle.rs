@@ -37,7 +37,9 @@ pub(super) fn change_in_progress(facts: &Facts<'_>) -> Option<Verdict> {
     }
     let Some((machine, reason)) = facts.plan.departures.iter().flatten().next() else {
         let (_, reason, message) = baking::refresh(facts)
-            .filter(|_| blocked_by(facts, window::CLOSED).is_none())
+            .filter(|own| {
+                own.1 != Reason::AwaitingWindow && blocked_by(facts, window::CLOSED).is_none()
+            })
             .filter(|_| !facts.desired.paused && !facts.desired.identity.deleting)?;
         return Some(yes(reason, message));
     };
@@ -85,7 +87,9 @@ pub(super) fn up_to_date(facts: &Facts<'_>) -> Verdict {
     if let Some(verdict) = blocked_by(facts, &[Reason::VersionSkew, Reason::Outdated]) {
         return with_blocker(facts, verdict);
     }
-    if let Some(verdict) = blocked_by(facts, window::CLOSED) {
+    let held_patch =
+        blocked_by(facts, &[Reason::RestoreFailed]).filter(|_| facts.desired.source.is_earlier);
+    if let Some(verdict) = held_patch.or_else(|| blocked_by(facts, window::CLOSED)) {
         return verdict;
     }
     let mut actions = facts.plan.actions.iter();

@@ -228,7 +228,7 @@ fn an_unused_image_stays_within_a_large_quota() {
 }
 
 #[rstest]
-fn a_pool_with_its_own_image_is_repaired_unless_that_was_edited(#[values("old", "new")] tag: &str) {
+fn a_pool_with_its_own_image_is_repaired_from_the_old_one(#[values("old", "new")] tag: &str) {
     let pool = |tag| json!({ "workers": [{ "name": "general", "replicas": 1, "image": { "registry": format!("example.com/gpu:{tag}") } }] });
     let mut world = world(guest());
     world.edit(|cluster| merge(cluster, &pool("old")));
@@ -238,13 +238,8 @@ fn a_pool_with_its_own_image_is_repaired_unless_that_was_edited(#[values("old", 
     world.edit(|cluster| merge(cluster, &pool(tag)));
     world.break_node("prod-general-1");
     world.run_until(300, |_, _| false);
-    let (worker, state) = if tag == "old" {
-        ("prod-general-2", "True")
-    } else {
-        ("prod-general-1", "False")
-    };
-    assert_eq!(world.running(), ["prod-cp-1", worker]);
-    assert_has(&condition(&world.status(), "NodeImageAvailable"), state);
+    assert_eq!(world.running(), ["prod-cp-1", "prod-general-2"]);
+    assert_has(&condition(&world.status(), "NodeImageAvailable"), "True");
 }
 
 #[test]

@@ -50,7 +50,7 @@ fn edit_of_a_refused_restore_is_not_rolled_out() {
     assert_eq!(world.restore_phase(), Some(Failed));
     assert_eq!(world.running(), OLD);
     assert_has(
-        &condition(&world.status(), "Stalled"),
+        &condition(&world.status(), "UpToDate"),
         "--cancel` to revert",
     );
 }

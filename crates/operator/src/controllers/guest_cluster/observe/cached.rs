@@ -125,6 +125,7 @@ fn persistent_volumes(
     });
     let of_pools = [desired, desired.after_restore()]
         .into_iter()
+        .chain(desired.candidate())
         .flat_map(|desired| {
             desired
                 .pools

@@ -42,14 +42,14 @@ pub(super) fn without_hosts(stores: &Stores, settings: &Settings, scope: &Scope<
         let namespace = stores.namespaces.get(&NamespacedName::new("", namespace));
         namespace.is_some_and(|namespace| infra_api::has_label(namespace.as_ref(), label))
     };
-    let mut image_namespaces = scope
-        .desired
-        .after_restore()
-        .shared_image_namespaces()
-        .into_iter();
+    let is_shared = |desired: &guestcluster_planner::Desired| {
+        let mut namespaces = desired.shared_image_namespaces().into_iter();
+        namespaces.all(|name| has_label(name, labels::SHARED_IMAGES))
+    };
     Infra {
         namespace_for_guests: has_label(&key.namespace, labels::GUESTS_NAMESPACE),
-        image_namespace_shared: image_namespaces.all(|name| has_label(name, labels::SHARED_IMAGES)),
+        image_namespace_shared: is_shared(scope.desired.after_restore()),
+        next_image_unshared: !scope.desired.candidate().is_none_or(is_shared),
         pod_ids: pod_ids(stores, &key.namespace),
         load_balancer_addresses: load_balancer_addresses(stores, &key.namespace),
         pod_ranges: pods.into_iter().collect(),

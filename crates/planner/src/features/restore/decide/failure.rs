@@ -66,7 +66,7 @@ impl Restore<'_> {
     pub(super) fn after_failure(&mut self) -> Flow {
         let advice = match (self.has_guest(), &self.context.desired.restore) {
             (true, _) if self.has_pending_edit() => format!(
-                "Run {} to revert the edit that came with it, or remove spec.restore to keep that edit",
+                "The edit that came with it is not in force. Run {} to revert the edit, or remove spec.restore to keep it",
                 self.cancel_command()
             ),
             (false, Some(_)) => format!(
@@ -80,7 +80,11 @@ impl Restore<'_> {
             self.status.request.id,
             self.status.message.as_deref().unwrap_or("it was cancelled"),
         );
-        self.plan.block_on_user(Reason::RestoreFailed, message);
+        if self.has_guest() && self.context.desired.source.is_earlier {
+            self.plan.block(Reason::RestoreFailed, message);
+        } else {
+            self.plan.block_on_user(Reason::RestoreFailed, message);
+        }
         Flow::Next
     }
 

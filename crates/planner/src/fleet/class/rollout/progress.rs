@@ -10,6 +10,7 @@ use guestcluster_api::{ConditionType, GuestCluster, Reason};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
+use super::withdrawal::SUFFIX;
 use super::{Input, refresh, selected};
 use crate::fleet::class::status::has_revision;
 use crate::fleet::upkeep::{awaits_window, image_time};
@@ -155,10 +156,29 @@ impl Member<'_> {
     /// windows would start together, beyond the reach of a halt.
     pub fn check_start(&mut self, input: &Input<'_>) {
         self.entry.message = self.blocker(input);
-        if self.entry.message.is_none() && self.entry.state == GuestState::Pending {
+        let only_regains_access = has_revision(
+            self.guest,
+            &format!("{}{SUFFIX}", input.rollout.spec.revision),
+        );
+        if self.entry.message.is_none()
+            && self.entry.state == GuestState::Pending
+            && !only_regains_access
+        {
             self.entry.message = Calendar::of(self.guest).wait(input.now);
-            self.awaits_window = self.entry.message.is_some();
+            self.awaits_window = self.entry.message.is_some() && !self.never_starts(input);
         }
+    }
+
+    /// Returns whether the rollout's windows and the guest's do not overlap, and sets the message if so.
+    pub fn never_starts(&mut self, input: &Input<'_>) -> bool {
+        let never = self.entry.state == GuestState::Pending
+            && Calendar::of(self.guest).misses(&input.rollout.spec.windows, input.now);
+        if never {
+            self.entry.message = Some(
+                "its maintenance windows never overlap spec.windows: change either".to_owned(),
+            );
+        }
+        never
     }
 
     fn blocker(&self, input: &Input<'_>) -> Option<String> {
@@ -166,6 +186,8 @@ impl Member<'_> {
             !input.rollout.spec.include_unhealthy && self.entry.state != GuestState::Retrying;
         let blocker = if let Some(cause) = Signals::of(self.guest).hold(Activity::FleetRollout) {
             cause.to_owned()
+        } else if Signals::of(self.guest).has_held_edit {
+            "its spec has the edit of a restore that did not complete".to_owned()
         } else {
             self.health_problem()
                 .filter(|_| must_be_healthy)

@@ -1,0 +1,240 @@
+//! Decides when a candidate becomes the running revision (ADR 29).
+
+use guestcluster_api::operations::Activity;
+use guestcluster_api::restore::Edit;
+use guestcluster_api::status::Revision;
+use guestcluster_api::{GuestClusterSpec, GuestClusterStatus, Reason, names};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
+
+use super::{PlanBuilder, record};
+use crate::facts::machines::{MachineView, Phase};
+use crate::facts::preflight::{candidate_error, running_versions};
+use crate::facts::{Context, count, revision};
+use crate::manifests;
+use crate::model::baking::is_restoring;
+use crate::model::desired::{Desired, Pool};
+use crate::model::observed::{Observed, Vm};
+use crate::model::revision::{encode, inferred};
+use crate::model::version::{minor_release, parse_version};
+
+/// Returns a status that puts another spec in force. Write it and start again, before any plan.
+pub fn promote(
+    desired: &Desired,
+    observed: &Observed,
+    previous: &GuestClusterStatus,
+    now: Timestamp,
+) -> Option<GuestClusterStatus> {
+    let with = |revision| GuestClusterStatus {
+        revision: Some(Box::new(revision)),
+        ..previous.clone()
+    };
+    let mut next = Revision::default();
+    if previous.revision.is_none() {
+        next.spec =
+            record::revision(desired, observed).filter(|text| is_current(text, observed, previous));
+        if next.spec.is_some() {
+            return Some(with(next));
+        }
+    }
+    let (candidate, context) = (
+        desired.candidate()?,
+        Context::new(desired, observed, previous, now),
+    );
+    if !is_due(&context, candidate) {
+        let stored = previous.revision.as_deref()?;
+        next.clone_from(stored);
+        next.replacing = replacing(&context, &stored.replacing);
+        next.spec = with_working_endpoint(&context, candidate).or(next.spec);
+        return (next != *stored).then(|| with(next));
+    }
+    (next.spec, next.since) = (encode(&candidate.source.spec), Some(Time(now)));
+    let mut status = with(next);
+    status.pinned_release = inferred::pinned_release(&candidate.source.spec);
+    if let Some(image) = candidate
+        .source
+        .node_image
+        .as_ref()
+        .filter(|_| desired.version != candidate.version || !desired.image.is_baked())
+    {
+        status
+            .node_images
+            .retain(|other| other.version != image.version);
+        status.node_images.insert(0, image.clone());
+    }
+    Some(status)
+}
+
+/// An operator of an earlier release moves the machines on without updating the record.
+fn is_current(recorded: &str, observed: &Observed, status: &GuestClusterStatus) -> bool {
+    let Ok(spec) = serde_json::from_str::<GuestClusterSpec>(recorded) else {
+        return false;
+    };
+    let pools: Vec<_> = observed.vms.values().flat_map(|vm| &vm.meta.pool).collect();
+    let is_known = |name: &&String| {
+        *name == names::CONTROL_PLANE_POOL || spec.workers.iter().any(|pool| pool.name == **name)
+    };
+    let highest = running_versions(observed, status).map(|(_, highest)| highest);
+    (pools.iter().all(is_known) || spec.workers.iter().all(|pool| pools.contains(&&pool.name)))
+        && (highest <= parse_version(&spec.version) || is_restoring(&spec, status))
+}
+
+fn is_due(context: &Context<'_>, candidate: &Desired) -> bool {
+    let (desired, status) = (context.desired, context.previous);
+    let is_valid = candidate_error(desired, context.observed, status).is_none();
+    let is_ready = is_valid
+        && desired.calendar().wait(context.now).is_none()
+        // A revision that fails its own checks imports no image, and could repair nothing meanwhile.
+        && (context.preflight_error.is_some() || revision::lacks(context.images()).is_none());
+    if is_restoring(&desired.source.spec, status) {
+        return !desired.paused
+            && (is_for_restore(context, candidate)
+                || (is_ready && desired.awaited_version().is_none()));
+    }
+    context.runs(Activity::Rollout)
+        && (is_ready || (is_valid && spares_machines(context, candidate)))
+}
+
+/// Without a `revertPatch`, only its arrival or its version shows that an edit is meant for a restore.
+fn is_for_restore(context: &Context<'_>, candidate: &Desired) -> bool {
+    let (desired, status) = (context.desired, context.previous);
+    let is_meant = match status
+        .restore
+        .as_ref()
+        .filter(|own| !own.phase.is_finished())
+    {
+        Some(running) => {
+            candidate.version == running.version
+                && minor_release(&desired.version) != minor_release(&running.version)
+        }
+        None => {
+            status.revision.iter().any(|own| own.waiting.is_empty())
+                || parse_version(&candidate.version) < parse_version(&desired.version)
+        }
+    };
+    is_meant && desired.source.edit == Edit::None
+}
+
+/// A new host is the repair of a dead endpoint, so it goes ahead of the rest of its edit.
+fn with_working_endpoint(context: &Context<'_>, candidate: &Desired) -> Option<String> {
+    let running = context
+        .desired
+        .source
+        .running()
+        .filter(|_| context.observed.is_endpoint_down() && context.runs(Activity::Rollout))?;
+    let mut spec = running.clone();
+    spec.control_plane
+        .endpoint
+        .host
+        .clone_from(&candidate.endpoint().host);
+    encode(&spec).filter(|_| spec != *running)
+}
+
+fn runs(vm: &Vm, desired: &Desired) -> bool {
+    let pool = vm.meta.pool.as_ref().and_then(|name| desired.pool(name));
+    pool.is_some_and(|pool| {
+        vm.template_hash
+            .iter()
+            .all(|hash| manifests::template_hashes(desired, pool).contains(hash))
+    })
+}
+
+/// Returns whether the candidate replaces no machine that has joined, or reverts an unfinished rollout.
+fn spares_machines(context: &Context<'_>, candidate: &Desired) -> bool {
+    let desired = context.desired;
+    let joined = context
+        .machines
+        .values()
+        .filter(|m| m.joined_before() && !m.is_leaving());
+    let mut joined: Vec<_> = joined.filter_map(|m| m.vm).collect();
+    let since = context
+        .previous
+        .revision
+        .as_ref()
+        .and_then(|own| Some(own.since.as_ref()?.0));
+    // Machines of an unfinished rollout may go, if older ones stay in their place.
+    let is_old = |vm: &&Vm| vm.meta.created < since;
+    if joined.iter().any(|vm| is_old(vm) && !runs(vm, desired)) {
+        joined.retain(is_old);
+    }
+    // Templates do not cover these.
+    let of_certificates = |path: &String| {
+        path.starts_with("controlPlane.endpoint") || path.starts_with("controlPlane.certificate")
+    };
+    // An empty pool's next machine would be the first to try the edit.
+    let is_proven = |pool: &Pool| {
+        joined
+            .iter()
+            .any(|vm| vm.meta.pool.as_ref() == Some(&pool.name))
+            || context.is_current_hash(&pool.name, &manifests::template_hash(candidate, pool))
+    };
+    candidate.pools.iter().all(is_proven)
+        && joined.iter().all(|vm| runs(vm, candidate))
+        && !desired.source.waiting().iter().any(of_certificates)
+}
+
+/// Returns `status.revision.replacing`. A pool stays in it until the successor is ready.
+fn replacing(context: &Context<'_>, before: &[String]) -> Vec<String> {
+    let desired = context.desired;
+    let is_replacing = |pool: &&Pool| {
+        let machines = context.active_machines(&pool.name);
+        let mut requests = desired.source.requests.replace.keys();
+        let is_new = |m: &&MachineView<'_>| !m.joined_before() || m.phase() == Phase::Joined;
+        machines
+            .iter()
+            .any(|m| desired.asks_to_replace(&m.name) && !m.is_unmanaged())
+            || (before.contains(&pool.name)
+                && requests
+                    .any(|name| names::ordinal(&desired.identity.name, &pool.name, name).is_some())
+                && (count(machines.len()) < pool.replicas || machines.iter().any(is_new)))
+    };
+    let only_awaits_window = desired.calendar().wait(context.now).is_some()
+        && !is_restoring(&desired.source.spec, context.previous)
+        && candidate_error(desired, context.observed, context.previous).is_none();
+    let pools = desired.pools.iter().filter(|_| only_awaits_window);
+    pools
+        .filter(is_replacing)
+        .map(|pool| pool.name.clone())
+        .collect()
+}
+
+/// Returns `status.revision`.
+pub(crate) fn status(
+    desired: &Desired,
+    observed: &Observed,
+    previous: &GuestClusterStatus,
+    initialised: bool,
+    now: Timestamp,
+) -> Option<Box<Revision>> {
+    let running = desired
+        .source
+        .running()
+        .filter(|_| initialised || previous.revision.is_some())?;
+    let mut next = previous.revision.clone().unwrap_or_default();
+    next.lost = (next.lost || next.spec.is_none())
+        && desired.calendar().wait(now).is_some()
+        && !observed.vms.values().all(|vm| runs(vm, desired));
+    (next.spec, next.waiting) = (encode(running), desired.source.waiting().to_vec());
+    next.replacing.retain(|_| desired.candidate().is_some());
+    Some(next)
+}
+
+/// The waiting edit may be the cure for a revision that can make no machine.
+pub(crate) fn advise(context: &Context<'_>, plan: &mut PlanBuilder) {
+    const CAUSES: [Reason; 4] = [
+        Reason::BootstrapFailed,
+        Reason::ImagePending,
+        Reason::NetworkUnavailable,
+        Reason::UserDataInvalid,
+    ];
+    let (desired, own) = (context.desired, context.preflight_error.as_ref());
+    if let Some(edit) = revision::subject(desired)
+        && let Some(wait) = desired.calendar().wait(context.now)
+    {
+        for hold in &mut plan.inner.holds {
+            if CAUSES.contains(&hold.reason) || own.is_some_and(|own| own.reason == hold.reason) {
+                hold.message = format!("{}. {edit} is not in force. {wait}", hold.message);
+            }
+        }
+    }
+}

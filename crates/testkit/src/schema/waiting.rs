@@ -1,0 +1,162 @@
+//! A frozen guest with an edit that waits must behave like its twin without it.
+
+use std::collections::BTreeMap;
+
+use guestcluster_api::updates::Effect;
+use guestcluster_planner::upkeep::rollout_progress;
+use serde_json::{Value, json};
+
+use super::compare::differences;
+use super::guest::{fresh, spec, split};
+use super::{Edit, Origin};
+use crate::pairs::{Operation, run, settle};
+use crate::world::{Contents, ELASTIC_POOL};
+use crate::{ReconcileFault, Step, World};
+
+/// Returns where the edit can be made, if it waits. Scaling and the removal of a provider do not.
+pub(super) fn origins(edit: &Edit) -> Vec<Origin> {
+    let [had, has] =
+        [&edit.before, &edit.after].map(|spec| !spec["controlPlane"]["oidc"].is_null());
+    let [old, new] = [&edit.before, &edit.after].map(|json| spec(json).workers.len());
+    if Effect::of(&edit.field) != Some(Effect::Rollout)
+        || edit.is_refused()
+        || (had && !has)
+        || old != new
+    {
+        return Vec::new();
+    }
+    let in_class = (split(&edit.before)[0] == split(&edit.after)[0]).then_some(Origin::Class);
+    [Origin::Guest].into_iter().chain(in_class).collect()
+}
+
+/// Applies a spec and freezes the guest. It takes a revision as if its window had just closed.
+fn freeze_with(world: &mut World, json: &Value, origin: Origin) {
+    let mut own = json.clone();
+    if origin == Origin::Class {
+        let [tenant, template, worker] = split(json);
+        world.set_templates(template, worker);
+        own = tenant;
+    }
+    world.edit(|cluster| cluster.spec = spec(&own));
+    if origin == Origin::Guest || !json["classRef"].is_null() {
+        world.offer_named_class();
+    }
+    world.step(Step::CloseWindow(true));
+    if origin == Origin::Class {
+        world.take_revision();
+    }
+    settle(world);
+}
+
+/// Returns both clusters and what alerts read, without the report of a wait and its images.
+fn behaviour(world: &World) -> Contents {
+    let mut all = world.contents();
+    all.retain(|path, _| !path.starts_with("DataVolume guest-image-"));
+    for (name, idle) in [("status UpToDate", "True"), ("status Reconciling", "False")] {
+        for value in all.get_mut(name).into_iter().flatten() {
+            *value = value.replace("False AwaitingWindow", &format!("{idle} Settled"));
+        }
+    }
+    let is_timed = world
+        .in_force()
+        .is_some_and(|own| rollout_progress(&own).is_some());
+    all.insert("rollout is timed".to_owned(), vec![is_timed.to_string()]);
+    all.insert("machines".to_owned(), world.running());
+    all
+}
+
+/// Makes the edit during a freeze, ends the freeze, and returns what changed in between.
+pub(super) fn wait(world: &mut World, edit: &Edit, origin: Origin) -> Vec<String> {
+    freeze_with(world, &edit.before, origin);
+    let before = behaviour(world);
+    freeze_with(world, &edit.after, origin);
+    let changes = differences(&behaviour(world), &before).into_iter();
+    world.step(Step::CloseWindow(false));
+    changes.map(|line| format!("meanwhile, {line}")).collect()
+}
+
+/// Adds the pools that operations act on.
+fn with_pools(json: &Value, origin: Origin) -> Value {
+    let mut json: Value = json
+        .to_string()
+        .replace("[w]", "[general]")
+        .parse()
+        .unwrap();
+    let pools = json["workers"].as_array_mut().unwrap();
+    for pool in pools.iter_mut().filter(|pool| pool["name"] == "w") {
+        pool["name"] = json!("general");
+    }
+    let elastic =
+        json!({ "name": ELASTIC_POOL, "replicas": 0, "autoscaling": { "maxReplicas": 3 } });
+    pools.extend((origin == Origin::Guest).then_some(elastic));
+    json
+}
+
+/// Returns the behaviour after the operation, after its undo, and after an undo during its first drain.
+fn play(world: &mut World, operation: Operation) -> Vec<(&'static str, Contents)> {
+    let undo = |world: &mut World| {
+        operation.undo().iter().for_each(|step| world.step(*step));
+        settle(world);
+        behaviour(world)
+    };
+    operation.start().iter().for_each(|step| world.step(*step));
+    world.reconcile(ReconcileFault::None);
+    let mut draining = None;
+    run(world, |world, plan| {
+        if plan
+            .actions
+            .iter()
+            .any(|action| action.kind() == "SetDrain")
+        {
+            draining.get_or_insert_with(|| world.clone());
+        }
+    });
+    let mut all = vec![("done", behaviour(world))];
+    if !operation.undo().is_empty() {
+        all.push(("undone", undo(world)));
+        all.extend(draining.map(|mut world| ("cancelled", undo(&mut world))));
+    }
+    all
+}
+
+/// The frozen guests, and what operations do to those without an edit.
+#[derive(Default)]
+pub(super) struct Twins {
+    frozen: BTreeMap<String, World>,
+    played: BTreeMap<(String, Operation), Vec<(&'static str, Contents)>>,
+}
+
+impl Twins {
+    /// Returns the differences, and the guest with the edit.
+    pub(super) fn compare(
+        &mut self,
+        edit: &Edit,
+        operation: Operation,
+        origin: Origin,
+    ) -> (Vec<String>, World) {
+        let [before, after] = [&edit.before, &edit.after].map(|json| with_pools(json, origin));
+        let key = format!("{origin:?} {before}");
+        let twin = self.frozen.entry(key.clone()).or_insert_with(|| {
+            let mut world = fresh(&before);
+            freeze_with(&mut world, &before, origin);
+            world
+        });
+        let expected = self
+            .played
+            .entry((key, operation))
+            .or_insert_with(|| play(&mut twin.clone(), operation));
+        let mut world = twin.clone();
+        world.set_logging(true);
+        freeze_with(&mut world, &after, origin);
+        let mut lines = Vec::new();
+        for ((when, actual), (_, expected)) in play(&mut world, operation).iter().zip(expected) {
+            lines.extend(
+                differences(actual, expected)
+                    .iter()
+                    .map(|line| format!("{when}: {line}")),
+            );
+        }
+        lines.extend(world.violations().first().cloned());
+        (lines, world)
+    }
+}
