@@ -293,7 +293,7 @@ mod tests {
         let guest = json!({ "metadata": {}, "spec": spec("new"), "status": status });
         let guest = InForce::new(serde_json::from_value(guest).unwrap());
         assert_eq!(
-            Vec::from_iter(all_references(&guest).0.into_keys()),
+            all_references(&guest).0.into_keys().collect::<Vec<_>>(),
             ["new", "old"]
         );
     }
