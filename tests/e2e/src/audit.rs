@@ -38,7 +38,13 @@ struct ObjectRef {
 #[derive(Clone, Debug, Deserialize)]
 struct ResponseStatus {
     code: Option<u16>,
+    #[serde(default)]
+    message: String,
 }
+
+/// An API server that checks owner references learns of a new CRD only every 30 s, and answers 403
+/// with this until then, whatever the roles allow.
+const UNKNOWN_OWNER_KIND: &str = "cannot find RESTMapping for APIVersion guestcluster.dev/";
 
 const WRITE_VERBS: [&str; 5] = ["create", "update", "patch", "delete", "deletecollection"];
 
@@ -154,13 +160,14 @@ impl Mark {
         Ok(counts)
     }
 
-    /// Returns the operator's writes that were denied with 403.
-    pub fn denied(self, env: &TestEnv) -> anyhow::Result<Vec<Write>> {
-        Ok(self
-            .requests(env)?
-            .into_iter()
-            .filter(|write| write.code() == 403)
-            .collect())
+    /// Describes the operator's writes that a role or a policy denied, each with the reason.
+    pub fn denied(self, env: &TestEnv) -> anyhow::Result<Vec<String>> {
+        let denial = |write: &Write| {
+            let message = &write.response_status.as_ref()?.message;
+            (write.code() == 403 && !message.contains(UNKNOWN_OWNER_KIND))
+                .then(|| format!("{}: {message}", write.line()))
+        };
+        Ok(self.requests(env)?.iter().filter_map(denial).collect())
     }
 
     /// Returns the operator's writes, including failed ones.

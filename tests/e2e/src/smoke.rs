@@ -12,7 +12,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use serde_json::json;
 
-use crate::audit::{Mark, Write};
+use crate::audit::Mark;
 use crate::cluster::{Cluster, READY_TIMEOUT};
 use crate::env::TestEnv;
 use crate::prober::Prober;
@@ -142,7 +142,7 @@ async fn delete(env: &TestEnv) -> anyhow::Result<()> {
     cluster.delete().await?;
     guest::ensure_no_leftovers(&cluster).await?;
     if env.infra().is_ok() {
-        let denied: Vec<_> = Mark::START.denied(env)?.iter().map(Write::line).collect();
+        let denied = Mark::START.denied(env)?;
         anyhow::ensure!(denied.is_empty(), "denied: {denied:?}");
     }
     Ok(())

@@ -12,7 +12,7 @@ use kube::api::{DeleteParams, ListParams};
 use serde_json::json;
 
 use super::{PROD, TENANT};
-use crate::audit::{Mark, Write};
+use crate::audit::Mark;
 use crate::cluster::{Cluster, is_ready};
 use crate::env::TestEnv;
 use crate::wait::until;
@@ -53,11 +53,7 @@ pub async fn create(env: &TestEnv) -> anyhow::Result<()> {
     }
     let Ok(mark) = mark else { return Ok(()) };
     let denied = mark.denied(env)?;
-    anyhow::ensure!(
-        denied.is_empty(),
-        "denied: {:?}",
-        denied.iter().map(Write::line).collect::<Vec<_>>()
-    );
+    anyhow::ensure!(denied.is_empty(), "denied: {denied:?}");
     let writes = mark.writes(env)?;
     println!("  {} writes until Ready", writes.len());
     if writes.len() > MAX_WRITES {
