@@ -8,25 +8,14 @@ const BRIDGE_ANNOTATION: &str = "kubevirt.io/allow-pod-bridge-network-live-migra
 /// Looks up the access modes of a PVC by name.
 pub type AccessModes<'a> = &'a dyn Fn(&str) -> Vec<String>;
 
-/// Returns the reason and message of each live migration blocker.
+/// Returns the reason and message of each live migration blocker, in virt-handler's order.
 pub fn blockers(vmi: &Value, modes: AccessModes<'_>) -> Vec<(&'static str, String)> {
     let mut found = Vec::new();
-    if let Some(pvc) = unshared_pvc(vmi, modes) {
-        found.push((
-            "DisksNotLiveMigratable",
-            format!(
-                "cannot migrate VMI: PVC {pvc} is not shared, live migration requires that all \
-                 PVCs must be shared (using ReadWriteMany access mode)"
-            ),
-        ));
-    }
     if !network_is_migratable(vmi) {
         found.push((
             "InterfaceNotLiveMigratable",
-            format!(
-                "cannot migrate VMI which does not use masquerade, bridge with {BRIDGE_ANNOTATION} \
-                 VM annotation or a migratable plugin to connect to the pod network"
-            ),
+            "cannot migrate VMI which does not use masquerade or a migratable plugin to connect to \
+             the pod network".to_owned(),
         ));
     }
     let devices = vmi.pointer("/spec/domain/devices");
@@ -41,44 +30,45 @@ pub fn blockers(vmi: &Value, modes: AccessModes<'_>) -> Vec<(&'static str, Strin
             "VMI uses a PCI host devices".to_owned(),
         ));
     }
+    if let Some(pvc) = unshared_pvc(vmi, modes) {
+        found.push((
+            "DisksNotLiveMigratable",
+            format!(
+                "cannot migrate VMI: PVC {pvc} is not shared, live migration requires that all \
+                 PVCs must be shared (using ReadWriteMany access mode)"
+            ),
+        ));
+    }
     found
 }
 
-/// Builds the LiveMigratable and StorageLiveMigratable conditions.
+/// Builds the conditions LiveMigratable, which names only the first blocker, and StorageLiveMigratable.
 pub fn conditions(blockers: &[(&'static str, String)], now: &str) -> Vec<Value> {
-    let condition = |kind: &str, blockers: &[&(&'static str, String)]| {
+    let condition = |kind: &str, cause: Option<(&str, String)>| {
         let mut condition = json!({
             "type": kind,
-            "status": if blockers.is_empty() { "True" } else { "False" },
+            "status": if cause.is_none() { "True" } else { "False" },
             "lastProbeTime": null,
             "lastTransitionTime": now,
         });
-        match blockers {
-            [] => {}
-            [(reason, message)] => {
-                condition["reason"] = json!(reason);
-                condition["message"] = json!(message);
-            }
-            several => {
-                let texts: Vec<_> = several
-                    .iter()
-                    .map(|(reason, message)| format!("{reason}: {message}"))
-                    .collect();
-                condition["reason"] = json!("NotLiveMigratable");
-                condition["message"] = json!(texts.join(", "));
-            }
+        if let Some((reason, message)) = cause {
+            condition["reason"] = json!(reason);
+            condition["message"] = json!(message);
         }
         condition
     };
-    let all: Vec<_> = blockers.iter().collect();
     // Storage migration lifts only the shared-disk requirement.
-    let non_disk: Vec<_> = blockers
+    let others: Vec<_> = blockers
         .iter()
         .filter(|(reason, _)| *reason != "DisksNotLiveMigratable")
+        .map(|(reason, message)| format!("{reason}: {message}"))
         .collect();
     vec![
-        condition("LiveMigratable", &all),
-        condition("StorageLiveMigratable", &non_disk),
+        condition("LiveMigratable", blockers.first().cloned()),
+        condition(
+            "StorageLiveMigratable",
+            (!others.is_empty()).then(|| ("NotMigratable", others.join(", "))),
+        ),
     ]
 }
 
@@ -160,7 +150,7 @@ mod tests {
         "masquerade", false, "ReadWriteOnce", json!({}), &["DisksNotLiveMigratable"])]
     #[case::bridge_on_a_local_disk(
         "bridge", false, "ReadWriteOnce", json!({}),
-        &["DisksNotLiveMigratable", "InterfaceNotLiveMigratable"])]
+        &["InterfaceNotLiveMigratable", "DisksNotLiveMigratable"])]
     #[case::with_a_gpu(
         "masquerade", false, "ReadWriteMany", json!({"gpus": [{"name": "g"}]}),
         &["HostDeviceNotLiveMigratable"])]
@@ -180,6 +170,7 @@ mod tests {
         let reasons: Vec<_> = found.iter().map(|(reason, _)| *reason).collect();
         assert_eq!(reasons, expected);
         let all = conditions(&found, "2026-01-01T00:00:00Z");
+        assert_eq!(all[0]["reason"].as_str(), expected.first().copied());
         assert_eq!(
             all[0]["status"],
             if expected.is_empty() { "True" } else { "False" }
