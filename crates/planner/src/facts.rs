@@ -223,6 +223,12 @@ impl<'a> Context<'a> {
         self.migration(machine).map(|migration| migration.progress) == Some(Progress::Moves)
     }
 
+    /// Returns whether the machine's migration has no target yet.
+    pub(crate) fn is_queued(&self, machine: &MachineView<'_>) -> bool {
+        self.migration(machine)
+            .is_some_and(|migration| migration.is_queued)
+    }
+
     pub(crate) fn in_seconds(&self, seconds: i64) -> Timestamp {
         self.now + SignedDuration::from_secs(seconds)
     }

@@ -62,6 +62,9 @@ pub struct SlimServiceCidrSpec {
     pub cidrs: Vec<String>,
 }
 
+/// The label of a migration's target Pod. Its value is the migration's UID.
+pub(crate) const MIGRATION_JOB: &str = "kubevirt.io/migrationJobUID";
+
 /// Strips metadata to the keys that we read, the controller and the delete preconditions.
 pub fn slim<K: Resource>(object: &mut K) {
     let ours = |key: &String, _: &mut String| {
@@ -69,6 +72,7 @@ pub fn slim<K: Resource>(object: &mut K) {
             || key == labels::DELETE_MACHINE
             || key == SERVICE_NAME
             || key == OUTDATED_LAUNCHER
+            || key == MIGRATION_JOB
     };
     let meta = object.meta_mut();
     let is_managed = meta

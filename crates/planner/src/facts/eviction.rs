@@ -76,7 +76,7 @@ pub(crate) fn blocker(context: &Context<'_>, machine: &MachineView<'_>) -> Optio
     if machine.live_vmi().is_none()
         || of(context, machine).is_some()
         || may_evict_without_host(policy, is_redundant)
-        || context.is_migrating(machine)
+        || (context.is_migrating(machine) && !context.is_queued(machine))
     {
         return None;
     }

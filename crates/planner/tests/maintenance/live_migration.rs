@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_planner::Plan;
 use guestcluster_planner::action::{Action, Kind};
-use guestcluster_planner::observed::Progress;
+use guestcluster_planner::observed::{Observed, Probe, Progress};
 use guestcluster_testkit::{Fault, ReconcileFault, Step, World, cluster};
 
 const MAX_TICKS: u32 = 1500;
@@ -298,5 +298,82 @@ fn the_queue_has_a_limit_of_its_own(
     assert_eq!(
         plan.actions.iter().any(Action::disruptive),
         is_forced && started.is_none()
+    );
+}
+
+/// Returns what is deleted, if `change` happens while [`MACHINE`] is in KubeVirt's queue. It gets
+/// the host of the worker and of another member.
+fn deletions_while_queued(change: impl FnOnce(&mut Observed, String)) -> Vec<(Kind, String)> {
+    let mut world = settled(3, 1);
+    let other_host = host_of(&world, "prod-cp-2").unwrap_or_default();
+    world.bind("prod-general-1", &other_host);
+    world.set(Fault::MigrationsHang, true);
+    drain(&mut world, is_migrating);
+    let mut observed = world.observe();
+    for migration in observed.migrations.values_mut() {
+        migration.is_queued = true;
+    }
+    change(&mut observed, other_host);
+    let deletion = |action| match action {
+        Action::Delete { object, .. } => Some((object.kind, object.name)),
+        _ => None,
+    };
+    world
+        .dry_run_with(&observed)
+        .0
+        .actions
+        .into_iter()
+        .filter_map(deletion)
+        .collect()
+}
+
+#[test]
+fn a_queued_member_does_not_migrate_once_quorum_needs_it() {
+    assert_eq!(deletions_while_queued(|_, _| {}), []);
+    let deleted = deletions_while_queued(|observed, _| {
+        let Probe::Known(etcd) = &mut observed.etcd else {
+            panic!("no etcd")
+        };
+        etcd.members
+            .iter_mut()
+            .find(|member| member.name != MACHINE)
+            .unwrap()
+            .healthy = false;
+    });
+    assert!(matches!(deleted[..], [(Kind::Migration, _)]), "{deleted:?}");
+}
+
+#[test]
+fn a_forced_worker_does_not_wait_for_the_queue() {
+    let deleted = deletions_while_queued(|observed, host| {
+        observed
+            .infra
+            .emptied
+            .insert(host.clone(), CapacityPolicy::Ignore);
+        observed.infra.forced.insert(host);
+    });
+    assert!(
+        matches!(&deleted[..], [(Kind::Instance, name)] if name.contains("general")),
+        "{deleted:?}"
+    );
+}
+
+#[test]
+fn a_queued_machine_that_fits_nowhere_is_not_forced_out() {
+    let mut world = settled(1, 0);
+    world.set(Fault::MigrationsHang, true);
+    drain(&mut world, is_migrating);
+    let mut observed = world.observe();
+    for migration in observed.migrations.values_mut() {
+        migration.is_queued = true;
+    }
+    observed.infra.forced.extend(host_of(&world, MACHINE));
+    for host in &mut observed.infra.hosts {
+        host.unschedulable = true;
+    }
+    let plan = world.dry_run_with(&observed).0;
+    assert!(
+        !plan.actions.iter().any(is_stop) && format!("{plan:?}").contains("fits on no other host"),
+        "{plan:#?}"
     );
 }

@@ -16,6 +16,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
 use super::{controller_uid, meta};
+use crate::cache::views::MIGRATION_JOB;
 
 pub(super) fn migratable(conditions: &[VmCondition]) -> Migratable {
     let found = conditions.iter().find(|c| c.type_ == "LiveMigratable");
@@ -97,18 +98,27 @@ pub(super) fn evicted_since(conditions: &[VmCondition]) -> Option<Timestamp> {
     condition.last_transition_time.as_ref().map(|time| time.0)
 }
 
-pub(crate) fn migration(object: &VirtualMachineInstanceMigration) -> Migration {
+pub(crate) fn migration(
+    object: &VirtualMachineInstanceMigration,
+    pods: &[Arc<LauncherPod>],
+) -> Migration {
     let phase = object.status.as_ref().and_then(|s| s.phase.as_deref());
     let mut phases = object
         .status
         .iter()
         .flat_map(|s| &s.phase_transition_timestamps);
     let scheduling = phases.find(|reached| reached.phase == "Scheduling");
+    // With hotplugged volumes, it stays Pending until they are attached to the target's host.
+    let is_own = |uid: &String| object.metadata.uid.as_ref() == Some(uid);
+    let target = pods
+        .iter()
+        .find(|pod| pod.labels().get(MIGRATION_JOB).is_some_and(is_own));
     Migration {
         name: object.name_any(),
-        is_queued: matches!(phase, None | Some("Pending")),
+        is_queued: target.is_none() && matches!(phase, None | Some("Pending")),
         started: scheduling
-            .and_then(|reached| Some(reached.phase_transition_timestamp.as_ref()?.0)),
+            .and_then(|reached| Some(reached.phase_transition_timestamp.as_ref()?.0))
+            .or_else(|| Some(target?.creation_timestamp()?.0)),
         meta: meta(object),
         progress: match phase {
             Some("Succeeded") => Progress::Succeeded,
@@ -133,14 +143,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_migration_starts_when_it_is_scheduled() {
+    fn a_migration_starts_with_its_target_pod() {
         let phases = [("Pending", 1), ("Scheduling", 2), ("Running", 3)]
             .map(|(phase, second)| json!({ "phase": phase, "phaseTransitionTimestamp": format!("1970-01-01T00:00:0{second}Z") }));
-        for (last, expected) in [(0, (true, None)), (2, (false, Some(2)))] {
+        let metadata = json!({ "labels": { MIGRATION_JOB: "own" }, "creationTimestamp": "1970-01-01T00:00:01Z" });
+        let mut target: LauncherPod =
+            serde_json::from_value(json!({ "metadata": metadata })).unwrap();
+        crate::cache::views::slim(&mut target);
+        let pods = [Arc::new(target)];
+        for (last, uid, expected) in [
+            (0, "other", (true, None)),
+            (0, "own", (false, Some(1))),
+            (2, "own", (false, Some(2))),
+        ] {
             let status = json!({ "phase": phases[last]["phase"], "phaseTransitionTimestamps": phases[..=last] });
             let read = migration(
-                &serde_json::from_value(json!({ "metadata": {}, "spec": {}, "status": status }))
-                    .unwrap(),
+                &serde_json::from_value(
+                    json!({ "metadata": { "uid": uid }, "spec": {}, "status": status }),
+                )
+                .unwrap(),
+                &pods,
             );
             assert_eq!(
                 (read.is_queued, read.started.map(Timestamp::as_second)),
@@ -205,7 +227,7 @@ mod tests {
         let progress = |status: Value| {
             let object =
                 json!({ "metadata": {}, "spec": { "vmiName": "a-cp-1" }, "status": status });
-            migration(&serde_json::from_value(object).unwrap()).progress
+            migration(&serde_json::from_value(object).unwrap(), &[]).progress
         };
         assert_eq!(progress(Value::Null), Progress::Moves);
         assert_eq!(progress(json!({ "phase": "Running" })), Progress::Moves);

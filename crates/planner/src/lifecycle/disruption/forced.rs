@@ -68,10 +68,7 @@ fn must_move(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
 }
 
 fn check(context: &Context<'_>, machine: &MachineView<'_>) -> Result<(), Wait> {
-    let is_queued = context
-        .migration(machine)
-        .is_some_and(|migration| migration.is_queued);
-    if (context.is_migrating(machine) && !is_queued)
+    if (context.is_migrating(machine) && !context.is_queued(machine))
         || live_migration::is_on_two_hosts(context, machine)
     {
         return Err(Wait::For("the live migration to finish".to_owned()));

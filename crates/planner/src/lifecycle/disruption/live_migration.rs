@@ -141,6 +141,20 @@ pub(super) fn cancel(context: &Context<'_>, plan: &mut PlanBuilder, machine: &Ma
     }
 }
 
+/// KubeVirt could start a queued migration at any time, so it must go once it is no longer safe.
+pub(super) fn leave_queue(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    machine: &MachineView<'_>,
+) {
+    if let Some(migration) = context
+        .migration(machine)
+        .filter(|migration| migration.is_queued)
+    {
+        abort(plan, migration, "the machine must wait");
+    }
+}
+
 fn abort(plan: &mut PlanBuilder, migration: &Migration, reason: &str) {
     plan.delete(Kind::Migration, &migration.name, &migration.meta, reason);
 }

@@ -107,13 +107,15 @@ fn run_steps(
         live_migration::step(context, plan, machine)?;
     }
     if let Some(blocker) = quorum::disruption_blocker(context, machine, reason) {
+        live_migration::leave_queue(context, plan, machine);
         // Keep serving while blocked, as the other machines may be unable to.
         if machine.member.is_some() {
             traffic::add_to_endpoint(context, plan, machine);
         }
         return Err(Wait::For(blocker));
     }
-    wait_for_other_disruptions(context, machine)?;
+    wait_for_other_disruptions(context, machine)
+        .inspect_err(|_| live_migration::leave_queue(context, plan, machine))?;
     let may_wait = !super::has_started(context, machine) && !eviction::is_forced(context, machine);
     if let Some(cause) = latency::blocker(context).filter(|_| moves && may_wait) {
         return Err(Wait::For(cause));
@@ -223,7 +225,9 @@ pub(super) fn wait_for_other_disruptions(
             && matches!(other.phase(), Phase::Unhealthy | Phase::Joined);
         let event = if is_stopping {
             "shut down"
-        } else if live_migration::is_on_two_hosts(context, other) || context.is_migrating(other) {
+        } else if live_migration::is_on_two_hosts(context, other)
+            || (context.is_migrating(other) && !overtakes(context, machine, other))
+        {
             &format!("finish migrating{}", live_migration::warning(other))
         } else if is_recovering && machine.role == Role::Worker {
             // Between control-plane machines, the quorum checks cover recovery.
@@ -234,6 +238,15 @@ pub(super) fn wait_for_other_disruptions(
         return Err(Wait::For(format!("{} to {event}", other.name)));
     }
     Ok(())
+}
+
+/// A repair or a forced drain cannot wait hours for KubeVirt's queue, unless quorum is at stake.
+fn overtakes(context: &Context<'_>, machine: &MachineView<'_>, other: &MachineView<'_>) -> bool {
+    let is_urgent = eviction::is_forced(context, machine)
+        || machine
+            .removal_reason()
+            .is_some_and(DisruptionReason::is_remediation);
+    is_urgent && context.is_queued(other) && [machine.role, other.role].contains(&Role::Worker)
 }
 
 /// Returns whether the machine need not wait for the shutdown of a removed one, which serves nothing.

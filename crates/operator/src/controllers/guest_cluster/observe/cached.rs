@@ -58,10 +58,9 @@ pub(crate) fn from_stores(stores: &Stores, scope: &Scope<'_>) -> Observed {
         autoscaler: autoscaler::observe(stores, scope),
         route: gateway::route(stores, scope),
         volumes: persistent_volumes(stores, scope, &disks),
-        migrations: convert::by_name(
-            &of_cluster(&stores.migrations, key, uid),
-            convert::migration,
-        ),
+        migrations: convert::by_name(&of_cluster(&stores.migrations, key, uid), |migration| {
+            convert::migration(migration, &of_cluster(&stores.launchers, key, uid))
+        }),
         migration_policies: stores.migration_policies.is_ready().then(|| {
             let policies = policies_of(&stores.migration_policies, key, uid);
             convert::by_name(&policies, convert::migration_policy)
