@@ -66,7 +66,11 @@ pub(crate) async fn observe(
     }
     observed.guest_services = state.services.answer.clone();
     observed.open_node_ports = state
-        .probe_backends(backends::candidates(scope.desired, observed), monotonic())
+        .probe_backends(
+            backends::candidates(scope.desired, observed),
+            &observed.instances,
+            monotonic(),
+        )
         .await;
     observed.warming_up = observed.open_node_ports.keys().cloned().collect();
 }
