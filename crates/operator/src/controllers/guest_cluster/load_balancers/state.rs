@@ -16,7 +16,7 @@ use crate::controllers::guest_cluster::state::ProbeState;
 
 /// A backend is added after this time even if no probe succeeds, as with UDP or without endpoints.
 const WARM_UP_TIMEOUT: Duration = Duration::from_secs(60);
-/// That time starts anew while another backend accepts what the new one does not, up to this limit.
+/// The warm-up is extended up to this limit while another backend accepts the probed port.
 const SLOW_PROXY_TIMEOUT: Duration = Duration::from_secs(600);
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 const MAX_PROBED_MACHINES: usize = 16;
