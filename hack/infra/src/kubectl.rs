@@ -27,6 +27,19 @@ pub struct Kubectl {
 }
 
 impl Kubectl {
+    /// Runs `kubectl wait`, which gives up on a new CRD whose conditions are still null.
+    pub async fn wait(&self, arguments: &[&str]) -> anyhow::Result<()> {
+        for _ in 0..30 {
+            match self.run(arguments, String::new()).await {
+                Err(error) if format!("{error:#}").contains("accessor error") => {
+                    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+                }
+                result => return result,
+            }
+        }
+        self.run(arguments, String::new()).await
+    }
+
     /// Applies `objects` server-side, forcing conflicts.
     pub async fn apply(&self, objects: Vec<Value>) -> anyhow::Result<()> {
         let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});

@@ -61,7 +61,7 @@ impl KubeVirt<'_> {
             "--all",
             "--timeout=60s",
         ];
-        self.kubectl.run(&wait, String::new()).await
+        self.kubectl.wait(&wait).await
     }
 
     /// Installs KubeVirt's RBAC and the objects that its components read at start-up.

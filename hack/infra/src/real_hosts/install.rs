@@ -124,7 +124,7 @@ impl Installer<'_> {
     pub(super) async fn wait_for(&self, condition: &str, object: &str) -> Result<()> {
         let command = format!("wait --timeout=10m --for=condition={condition} {object}");
         let arguments: Vec<_> = command.split(' ').collect();
-        let Err(error) = self.kubectl.run(&arguments, String::new()).await else {
+        let Err(error) = self.kubectl.wait(&arguments).await else {
             return Ok(());
         };
         // The cluster is stopped after a failed start, so nobody can ask it later.
