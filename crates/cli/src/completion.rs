@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{ApiResource, DynamicObject};
 use kube::{Api, ResourceExt};
 
-use crate::connection::{Connection, list};
+use crate::connection::{Connection, forbid_prompts, list};
 use crate::output;
 
 const KUBECTL_SCRIPT: &str = "#!/bin/sh\nexec kubectl-guestcluster completion kubectl -- \"$@\"\n";
@@ -159,14 +159,16 @@ impl<'a> Line<'a> {
             context: value("context").map(Into::into),
             as_user: value("as_user").map(Into::into),
             as_group: groups.map(|group| (*group).to_owned()).collect(),
+            ..Connection::default()
         };
         let (resource, is_namespaced) = match arg.get_id().as_str() {
             "context" => {
                 return Ok(connection
-                    .read()?
+                    .read()
+                    .await?
                     .contexts
-                    .into_iter()
-                    .map(|context| context.name)
+                    .iter()
+                    .map(|context| context.name.clone())
                     .collect());
             }
             "namespace" | "to_namespace" => (ApiResource::erase::<Namespace>(&()), false),
@@ -183,6 +185,7 @@ impl<'a> Line<'a> {
                     .collect());
             }
         };
+        forbid_prompts();
         let (client, namespace) = connection.open().await?;
         let api: Api<DynamicObject> = if is_namespaced {
             Api::namespaced_with(client, value("namespace").unwrap_or(&namespace), &resource)

@@ -1,47 +1,77 @@
 //! Client setup, paginated lists and error hints.
 
+mod credentials;
+mod files;
+mod login;
+
 use std::fmt::Debug;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use clap::Args;
+use clap::builder::{OsStringValueParser, TypedValueParser as _};
+use guestcluster_shell::client::proxy;
 use guestcluster_shell::error::is_absent;
+use guestcluster_shell::kubeconfig;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, LogParams};
-use kube::config::{KubeConfigOptions, Kubeconfig};
+use kube::config::Kubeconfig;
 use kube::{Api, Client, Config, Resource};
 use serde::de::DeserializeOwned;
+use tokio::sync::OnceCell;
+
+pub use login::forbid_prompts;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 const PAGE_SIZE: u32 = 500;
 
 /// Flags that select the infrastructure cluster.
-#[derive(Args)]
+// As in kubectl, an empty value is none, and the last of several wins.
+#[derive(Args, Default)]
 pub struct Connection {
     /// Kubeconfig of the infrastructure cluster; default: $KUBECONFIG, or ~/.kube/config.
-    #[arg(long, value_name = "FILE", global = true)]
+    #[arg(
+        long,
+        value_name = "FILE",
+        global = true,
+        overrides_with = "kubeconfig"
+    )]
+    #[arg(value_parser = OsStringValueParser::new().map(PathBuf::from))]
     pub kubeconfig: Option<PathBuf>,
     /// Kubeconfig context; default: the current context.
-    #[arg(long, value_name = "NAME", global = true)]
+    #[arg(long, value_name = "NAME", global = true, overrides_with = "context")]
     pub context: Option<String>,
     /// User or ServiceAccount to impersonate in the infrastructure cluster.
-    #[arg(long = "as", value_name = "USER", global = true)]
+    #[arg(
+        long = "as",
+        value_name = "USER",
+        global = true,
+        overrides_with = "as_user"
+    )]
     pub as_user: Option<String>,
     /// Group to impersonate; can be repeated, and needs --as.
     #[arg(long, value_name = "GROUP", global = true)]
     pub as_group: Vec<String>,
+    /// A file may be a pipe, which can be read only once.
+    #[arg(skip)]
+    pub merged: OnceCell<Kubeconfig>,
 }
 
 impl Connection {
+    fn explicit_file(&self) -> Option<&PathBuf> {
+        let file = self.kubeconfig.as_ref();
+        file.filter(|file| !file.as_os_str().is_empty())
+    }
+
     /// Returns the kubeconfig files that kubectl reads, in order. They need not exist.
     #[allow(
         clippy::disallowed_methods,
         reason = "$KUBECONFIG is a list, unlike the flag"
     )]
     pub fn files(&self) -> Vec<PathBuf> {
-        if let Some(file) = &self.kubeconfig {
+        if let Some(file) = self.explicit_file() {
             return vec![file.clone()];
         }
         let list = std::env::var_os("KUBECONFIG").unwrap_or_default();
@@ -55,50 +85,73 @@ impl Connection {
     }
 
     /// Merges the kubeconfig files. Like kubectl, skips missing entries of `$KUBECONFIG`.
-    pub fn read(&self) -> anyhow::Result<Kubeconfig> {
-        let mut files = self
-            .files()
-            .into_iter()
-            .filter(|file| self.kubeconfig.is_some() || file.exists());
-        Ok(files.try_fold(Kubeconfig::default(), |all, file| {
-            all.merge(Kubeconfig::read_from(file)?)
-        })?)
+    pub async fn read(&self) -> anyhow::Result<&Kubeconfig> {
+        let (files, must_exist) = (self.files(), self.explicit_file().is_some());
+        let merge = || files::merge(&files, must_exist);
+        self.merged.get_or_try_init(merge).await
     }
 
-    /// Returns a client and the context's namespace.
+    /// Logs in, and returns a client and the context's namespace.
     pub async fn open(&self) -> anyhow::Result<(Client, String)> {
         let config = self.config().await?;
+        credentials::log_in(&config).await?;
         let namespace = config.default_namespace.clone();
         Ok((interactive_client(config)?, namespace))
     }
 
-    /// Reads the configuration of the selected context.
+    /// Reads the configuration of the selected context, or else that of the Pod.
     pub async fn config(&self) -> anyhow::Result<Config> {
-        anyhow::ensure!(
-            self.as_user.is_some() || self.as_group.is_empty(),
-            "--as-group needs --as"
-        );
-        let options = KubeConfigOptions {
-            context: self.context.clone(),
-            ..KubeConfigOptions::default()
+        let merged = self.read().await?;
+        let name = self.context.as_deref().filter(|name| !name.is_empty());
+        let name = name.or(merged.current_context.as_deref());
+        let pod = pod_config();
+        let mut config = match (kubeconfig::resolve(merged, name), pod.clone()) {
+            (Err(kubeconfig::Error::NoServer), pod) => {
+                let mut pod =
+                    pod.context("no cluster is configured: set --kubeconfig or $KUBECONFIG")?;
+                pod.proxy_url = proxy::select(&pod.cluster_url, None)?;
+                pod
+            }
+            (config, _) => config.context("cannot use the kubeconfig")?,
         };
-        let config = Config::from_custom_kubeconfig(self.read()?, &options).await;
-        let mut config =
-            config.context("no cluster is configured: set --kubeconfig or $KUBECONFIG")?;
-        if let Some(user) = &self.as_user {
-            config.auth_info.impersonate = Some(user.clone());
-            config.auth_info.impersonate_groups = Some(self.as_group.clone());
+        let context = merged
+            .contexts
+            .iter()
+            .find(|named| Some(&*named.name) == name);
+        let namespace = context.and_then(|named| named.context.as_ref()?.namespace.clone());
+        if let Some(namespace) = namespace.or(pod.map(|pod| pod.default_namespace)) {
+            config.default_namespace = namespace;
+        }
+        let user = &mut config.auth_info;
+        if let Some(name) = self.as_user.as_ref().filter(|name| !name.is_empty()) {
+            user.impersonate = Some(name.clone());
+        }
+        if !self.as_group.is_empty() {
+            anyhow::ensure!(user.impersonate.is_some(), "--as-group needs --as");
+            user.impersonate_groups = Some(self.as_group.clone());
         }
         Ok(config)
     }
+}
+
+/// Returns the configuration of the Pod's ServiceAccount, if the plugin runs in a Pod.
+#[allow(clippy::disallowed_methods, reason = "kubectl has no flag for it")]
+fn pod_config() -> Option<Config> {
+    let mut config = Config::incluster().ok()?;
+    let namespace = std::env::var("POD_NAMESPACE").ok();
+    let namespace = namespace.filter(|name| !name.is_empty());
+    config.default_namespace = namespace.unwrap_or(config.default_namespace.trim().to_owned());
+    Some(config)
 }
 
 /// Builds a client that fails fast, with short timeouts and no retries.
 pub fn interactive_client(mut config: Config) -> Result<Client, kube::Error> {
     config.connect_timeout = Some(CONNECT_TIMEOUT);
     config.read_timeout = Some(READ_TIMEOUT);
+    // The time that a connection idled during a prompt must not count.
+    config.reset_reader_on_write = true;
     config.default_retry = false;
-    Client::try_from(config)
+    credentials::client(config)
 }
 
 /// An `apiVersion` and a kind.

@@ -4,6 +4,8 @@
 
 #[path = "files/existing_guest.rs"]
 mod existing_guest;
+#[path = "files/like_kubectl.rs"]
+mod like_kubectl;
 #[path = "files/offline.rs"]
 mod offline;
 

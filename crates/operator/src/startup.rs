@@ -18,13 +18,16 @@ use guestcluster_planner::desired::Settings;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::backoff::Jitter;
+use guestcluster_shell::client::connect;
 use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::events::Events;
 use guestcluster_shell::health::Health;
+use guestcluster_shell::kubeconfig;
 use guestcluster_shell::metrics::Metrics;
 use guestcluster_shell::queue::{Limits, Loop, Queue};
 use guestcluster_shell::shutdown::{self, Cause, Shutdown};
 use k8s_openapi::api::core::v1::Pod;
+use kube::config::Kubeconfig;
 use kube::{Api, Client, Config};
 use tracing::{info, warn};
 
@@ -53,7 +56,7 @@ const GUEST_API_TIMEOUT: Duration = Duration::from_millis(2500);
 /// # Errors
 /// If startup fails.
 pub async fn run(args: Args) -> anyhow::Result<Cause> {
-    let client = client().await?;
+    let client = client()?;
     let (stop, shutdown) = shutdown::channel();
     let (mut tasks, diagnostics) = (Tasks::new(&stop), Diagnostics::new());
     let watching = diagnostics.register_discovery_check();
@@ -141,16 +144,25 @@ fn queues() -> Queues {
     }
 }
 
-async fn client() -> anyhow::Result<Client> {
-    let mut config = Config::infer()
-        .await
-        .context("cannot load a kubeconfig or the in-cluster configuration")?;
+/// The in-cluster API is never proxied: a `NO_PROXY` that is injected into Pods often omits its address.
+fn config() -> anyhow::Result<Config> {
+    let from_file = || anyhow::Ok(kubeconfig::resolve(&Kubeconfig::read()?, None)?);
+    from_file().or_else(|error| {
+        Config::incluster().with_context(|| {
+            format!("cannot load a kubeconfig ({error}) or the in-cluster configuration")
+        })
+    })
+}
+
+fn client() -> anyhow::Result<Client> {
+    let mut config = config()?;
+    config.apply_debug_overrides();
     let agent = concat!("guestcluster-operator/", env!("CARGO_PKG_VERSION"));
     config.headers.push((
         http::header::USER_AGENT,
         http::HeaderValue::from_static(agent),
     ));
-    Client::try_from(config).context("cannot create the Kubernetes client")
+    connect(&config).context("cannot create the Kubernetes client")
 }
 
 fn settings(args: &Args) -> Settings {

@@ -40,6 +40,9 @@ fn start_operator(server: &Server, flag: &str) -> (Child, Client) {
         .args([flag, "--lease-namespace=default", "--log-level=error"])
         .arg(format!("--http-address={address}"))
         .env("KUBECONFIG", server.kubeconfig())
+        // A loopback server is never proxied. This proxy would refuse every tunnel.
+        .env("HTTPS_PROXY", format!("http://{address}"))
+        .env("NO_PROXY", "10.*,<local>")
         .kill_on_drop(true)
         .spawn();
     let mut config = Config::new(format!("http://{address}").parse().unwrap());

@@ -1,19 +1,95 @@
-//! Loads untrusted kubeconfigs from Secrets. Exec plugins, file references and proxies are
-//! rejected, or anyone who can write the Secret could run commands and read files as us.
+//! Turns kubeconfigs into client configurations.
 
+use http::Uri;
 use kube::Config;
-use kube::config::{AuthInfo, Cluster, KubeConfigOptions, Kubeconfig};
+use kube::config::{AuthInfo, Cluster, ExecAuthCluster, Kubeconfig, KubeconfigError};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::{self, PemObject as _};
 
-/// Builds a client configuration from the current context.
+use crate::client::proxy::{self, InvalidProxy};
+
+/// Why a kubeconfig yields no configuration.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// It selects no server.
+    #[error("the kubeconfig has no current context with a server")]
+    NoServer,
+    /// The selected context is missing.
+    #[error("context {0} does not exist")]
+    NoContext(String),
+    /// A field is invalid, or its file unreadable.
+    #[error("{0}")]
+    Field(KubeconfigError),
+    /// The CA is not PEM.
+    #[error("the certificate authority is invalid: {0}")]
+    Authority(pem::Error),
+    /// The proxy is invalid.
+    #[error(transparent)]
+    Proxy(#[from] InvalidProxy),
+}
+
+/// Builds the configuration of `context`, or of the current one. Unlike kube's loader, it chooses the
+/// proxy as client-go does.
+pub fn resolve(kubeconfig: &Kubeconfig, context: Option<&str>) -> Result<Config, Error> {
+    let name = context.or(kubeconfig.current_context.as_deref());
+    let name = name.ok_or(Error::NoServer)?;
+    let context = kubeconfig.contexts.iter().find(|named| named.name == name);
+    let context = context.and_then(|named| named.context.as_ref());
+    let context = context.ok_or_else(|| Error::NoContext(name.to_owned()))?;
+    let mut clusters = kubeconfig.clusters.iter();
+    let cluster = clusters.find(|named| named.name == context.cluster);
+    let cluster = cluster.and_then(|named| named.cluster.as_ref());
+    let cluster = cluster.ok_or(Error::NoServer)?;
+    let mut users = kubeconfig.auth_infos.iter();
+    let user = users.find(|named| Some(&named.name) == context.user.as_ref());
+    let mut user = user
+        .and_then(|named| named.auth_info.clone())
+        .unwrap_or_default();
+
+    let mut server = cluster.server.clone().ok_or(Error::NoServer)?;
+    if !server.contains("://") {
+        // client-go assumes plain HTTP, and sends no credentials.
+        server.insert_str(0, "http://");
+        user = AuthInfo {
+            impersonate: user.impersonate,
+            impersonate_groups: user.impersonate_groups,
+            ..AuthInfo::default()
+        };
+    }
+    let server = server
+        .parse::<Uri>()
+        .map_err(KubeconfigError::ParseClusterUrl);
+    let mut config = Config::new(server.map_err(Error::Field)?);
+    config.proxy_url = proxy::select(&config.cluster_url, cluster.proxy_url.as_deref())?;
+    // This also loads the CA from its file.
+    let loaded = ExecAuthCluster::try_from(cluster).map_err(Error::Field)?;
+    if let Some(bundle) = &loaded.certificate_authority_data {
+        let roots = CertificateDer::pem_slice_iter(bundle).map(|root| Ok(root?.to_vec()));
+        config.root_cert = Some(roots.collect::<Result<_, _>>().map_err(Error::Authority)?);
+    }
+    if let Some(plugin) = &mut user.exec {
+        plugin.cluster = plugin.provide_cluster_info.then_some(loaded);
+    }
+    config.auth_info = user;
+    config.accept_invalid_certs = cluster.insecure_skip_tls_verify == Some(true);
+    config.tls_server_name.clone_from(&cluster.tls_server_name);
+    if let Some(namespace) = &context.namespace {
+        config.default_namespace.clone_from(namespace);
+    }
+    Ok(config)
+}
+
+/// Builds the configuration of an untrusted kubeconfig from a Secret. Exec plugins, file references
+/// and proxies are rejected, or anyone who can write the Secret could run commands and read files as us.
 ///
 /// # Errors
 /// If the kubeconfig is invalid or uses a forbidden field.
+#[allow(clippy::unused_async, reason = "released as async")]
 pub async fn config(text: &str) -> Result<Config, String> {
     let kubeconfig = Kubeconfig::from_yaml(text).map_err(|error| error.to_string())?;
     validate(&kubeconfig)?;
-    let options = KubeConfigOptions::default();
-    let config = Config::from_custom_kubeconfig(kubeconfig, &options).await;
-    config.map_err(|error| error.to_string())
+    resolve(&kubeconfig, None).map_err(|error| error.to_string())
 }
 
 fn validate(kubeconfig: &Kubeconfig) -> Result<(), String> {

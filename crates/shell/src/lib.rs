@@ -6,6 +6,7 @@
 
 pub mod apply;
 pub mod backoff;
+pub mod client;
 pub mod clock;
 mod compat;
 pub mod error;

@@ -1,26 +1,25 @@
 //! Probes a guest's API or an application five times a second, each time on a new connection. A
 //! request fails after two seconds, but is awaited longer to tell slow from lost.
 
+mod web;
+
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
-use std::io;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{ListParams, ObjectMeta, Patch, PatchParams};
 use kube::{Api, Client, Config, ResourceExt};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 
+use crate::client::connect;
 use crate::clock::monotonic;
 
 const PERIOD: Duration = Duration::from_millis(200);
 const SLOW_AFTER: Duration = Duration::from_secs(2);
 /// An overloaded guest responds well within this. A dead address never does.
 const TIMEOUT: Duration = Duration::from_secs(45);
-const MAX_RESPONSE_BYTES: u64 = 64 * 1024;
 /// An etcd leader silently drops forwarded proposals during a leadership transfer, so even a
 /// graceful member removal can cause this error.
 const PROPOSAL_DROPPED: &str = "etcdserver: request timed out";
@@ -199,7 +198,7 @@ impl Prober {
 
     /// Starts probing a web server, which must answer with 200.
     pub fn http(host: String, port: u16, path: &'static str) -> Self {
-        Self::spawn(move |_| (None, fetch(host.clone(), port, path)))
+        Self::spawn(move |_| (None, web::fetch(host.clone(), port, path)))
     }
 
     /// `request` takes a number, and returns the name that the request writes, if any, and the request.
@@ -266,7 +265,7 @@ fn config_maps(guest: Client) -> Api<ConfigMap> {
 }
 
 async fn send(config: Config, name: String, is_write: bool) -> kube::Result<()> {
-    let api = config_maps(Client::try_from(config)?);
+    let api = config_maps(connect(&config)?);
     if !is_write {
         return api.get_opt(&name).await.map(drop);
     }
@@ -283,26 +282,10 @@ async fn send(config: Config, name: String, is_write: bool) -> kube::Result<()> 
         .map(drop)
 }
 
-/// An HTTP client could hide a lost connection by reusing or retrying one.
-async fn fetch(host: String, port: u16, path: &str) -> io::Result<()> {
-    let mut stream = TcpStream::connect((host, port)).await?;
-    stream
-        .write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())
-        .await?;
-    let mut response = Vec::new();
-    stream
-        .take(MAX_RESPONSE_BYTES)
-        .read_to_end(&mut response)
-        .await?;
-    match response.split(|byte| *byte == b' ').nth(1) {
-        Some(b"200") => Ok(()),
-        Some(_) => Err(io::Error::other("the status is not 200")),
-        None => Err(io::Error::other("closed without a response")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
     use super::*;
 
     fn request(elapsed: u64, error: Option<&str>) -> Request {

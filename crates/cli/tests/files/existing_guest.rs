@@ -12,6 +12,7 @@ fn run(kubeconfig: &Path, script: &str) -> [String; 2] {
     let output = Command::new("sh")
         .args(["-ec", &script, env!("CARGO_BIN_EXE_kubectl-guestcluster")])
         .env("KUBECONFIG", kubeconfig)
+        .env_remove("KUBERNETES_SERVICE_HOST")
         .output()
         .unwrap();
     assert!(output.status.success(), "{script}: {output:?}");

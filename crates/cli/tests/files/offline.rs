@@ -12,6 +12,7 @@ fn run(line: &str) -> (i32, String) {
     let output = plugin
         .args(line.split(' '))
         .env("KUBECONFIG", "/nonexistent")
+        .env_remove("KUBERNETES_SERVICE_HOST")
         .output()
         .unwrap();
     (

@@ -6,14 +6,12 @@ use guestcluster_envtest::Server;
 use guestcluster_shell::prober::Prober;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{DeleteParams, ListParams};
-use kube::config::{KubeConfigOptions, Kubeconfig};
-use kube::{Api, Config, ResourceExt};
+use kube::config::Kubeconfig;
+use kube::{Api, ResourceExt};
 
 pub async fn finds_a_lost_write(server: &Server) {
     let kubeconfig = Kubeconfig::read_from(server.kubeconfig()).unwrap();
-    let config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default())
-        .await
-        .unwrap();
+    let config = guestcluster_shell::kubeconfig::resolve(&kubeconfig, None).unwrap();
     let probers = [config.clone(), config].map(Prober::start);
     let maps = Api::<ConfigMap>::namespaced(server.admin(), "default");
     let written = async || maps.list(&ListParams::default()).await.unwrap().items;
