@@ -21,6 +21,16 @@ pub(crate) fn child_command(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
+/// Builds a command for the infrastructure's network, from which no proxy is reachable. Builds and
+/// downloads run outside it.
+pub(crate) fn without_proxy(program: &str) -> Command {
+    let mut command = Command::new(program);
+    for name in ["HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY"] {
+        command.env_remove(name).env_remove(name.to_lowercase());
+    }
+    command
+}
+
 /// Root filesystem of a sandboxed command.
 pub(crate) enum Sandbox<'a> {
     /// The host's root.

@@ -18,6 +18,7 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use crate::build_command::without_proxy;
 use crate::cluster_api::{InstallOptions, Provider};
 use crate::control::{Control, ExecOutput, Request, StartUp};
 use crate::faults::{Fault, Target};
@@ -231,7 +232,7 @@ impl Infra {
     /// Builds a command that runs in the network namespace, with `KUBECONFIG` set and the
     /// infrastructure's binaries (kubectl, helm, …) first in `PATH`.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
-        let mut command = Command::new("nsenter");
+        let mut command = without_proxy("nsenter");
         command
             .arg(format!("--net=/proc/{}/ns/net", self.pid))
             .arg("--")
@@ -363,7 +364,7 @@ async fn create_dirs(run: &RunDir, fake_vms: bool) -> anyhow::Result<()> {
 /// `unshare` stays outside as its parent. Killing either process stops everything.
 fn start_runner(run: &RunDir) -> anyhow::Result<Child> {
     let log = fs::File::create(run.runner_log())?;
-    let child = Command::new("setsid")
+    let child = without_proxy("setsid")
         .args([
             "unshare",
             "--pid",

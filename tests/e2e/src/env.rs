@@ -8,7 +8,8 @@ use std::time::Duration;
 use anyhow::Context as _;
 use guestcluster_infra::faults::{Fault, Target};
 use guestcluster_infra::up::Infra;
-use kube::config::KubeConfigOptions;
+use guestcluster_shell::client::connect;
+use kube::config::Kubeconfig;
 use kube::{Client, Config};
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
@@ -59,10 +60,9 @@ impl TestEnv {
             Backend::Local(infra) => infra.run_dir().kubeconfig(),
             Backend::Real { kubeconfig, .. } => kubeconfig.clone(),
         };
-        let kubeconfig = kube::config::Kubeconfig::read_from(file)?;
-        let config =
-            Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
-        let client = Client::try_from(config.clone())?;
+        let kubeconfig = tokio::task::spawn_blocking(|| Kubeconfig::read_from(file)).await??;
+        let config = guestcluster_shell::kubeconfig::resolve(&kubeconfig, None)?;
+        let client = connect(&config)?;
         Ok(Self {
             backend,
             project: project.to_owned(),
@@ -76,7 +76,7 @@ impl TestEnv {
     /// with a request.
     pub fn reconnect(&mut self) {
         // This config has worked before.
-        if let Ok(client) = Client::try_from(self.config.clone()) {
+        if let Ok(client) = connect(&self.config) {
             self.client = client;
         }
     }
