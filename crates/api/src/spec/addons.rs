@@ -57,7 +57,7 @@ pub struct AddonManifest {
     #[schemars(length(max = 253), pattern(OBJECT_NAME))]
     pub secret: Option<String>,
     /// Delete the objects that the add-on created once they are removed from it, or it is removed.
-    /// CRDs, Namespaces, PVs and PVCs are never deleted. Default: true, except for a CNI.
+    /// CRDs, Namespaces, PVs, PVCs and their owners are never deleted. Default: true, except for a CNI.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prune: Option<bool>,
     /// Leave the add-on as it is in the guest while the control plane is older than `spec.version`.

@@ -6,6 +6,7 @@ pub(crate) mod condition;
 pub(crate) mod guest_objects;
 pub(crate) mod inventory;
 pub(crate) mod manifest;
+mod owners;
 pub(crate) mod readiness;
 mod refusal;
 pub(crate) mod sync;

@@ -17,13 +17,14 @@ use serde_json::{Value, json};
 
 use super::response;
 use crate::error::Error;
-use crate::writes::leader::WRITE_TIMEOUT;
+use crate::guest::patient::CALL_TIMEOUT;
 
 /// In the guest, so that it has the objects of a restored guest. A Secret, because it
 /// has digests of Secrets.
 const INVENTORY: &str = "/api/v1/namespaces/kube-system/secrets/guestcluster-addons";
 /// Limits each phase of a sync, since a hanging webhook costs one timeout for each object.
 const PHASE_TIMEOUT: Duration = Duration::from_secs(45);
+const METADATA_LIST: &str = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
 
 pub(super) struct ObjectClient<'a> {
     client: Client,
@@ -127,6 +128,11 @@ impl GuestObjects for ObjectClient<'_> {
         text.as_deref().map(response::metadata).transpose()
     }
 
+    async fn list_metadata(&self, path: &str) -> Result<Option<Value>, Error> {
+        let text = optional(self.request(Method::GET, path, "", METADATA_LIST).await)?;
+        text.as_deref().map(response::parse).transpose()
+    }
+
     async fn apply(&self, path: &str, body: &str) -> Result<Value, Error> {
         self.send(Method::PATCH, path, body).await
     }
@@ -169,6 +175,16 @@ impl ObjectClient<'_> {
     }
 
     async fn send_text(&self, method: Method, path: &str, body: &str) -> Result<String, Error> {
+        self.request(method, path, body, "application/json").await
+    }
+
+    async fn request(
+        &self,
+        method: Method,
+        path: &str,
+        body: &str,
+        accept: &str,
+    ) -> Result<String, Error> {
         let call = format!("{method} {path}");
         if monotonic() > self.deadline {
             return Err(Error::Guest(CallError::Timeout {
@@ -190,12 +206,13 @@ impl ObjectClient<'_> {
         let request = http::Request::builder()
             .method(method)
             .uri(uri)
+            .header(http::header::ACCEPT, accept)
             .header(http::header::CONTENT_TYPE, content_type);
         let request = request
             .body(body.into())
             .map_err(|error| Error::Malformed(error.to_string()))?;
         let response = Box::pin(self.client.request_text(request));
-        Writer::new(GUEST_MANIFESTS, WRITE_TIMEOUT)
+        Writer::new(GUEST_MANIFESTS, CALL_TIMEOUT)
             .with_timeout(call, response)
             .await
             .map_err(Error::Guest)

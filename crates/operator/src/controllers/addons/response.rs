@@ -1,7 +1,7 @@
 //! Parses a guest's responses in bounded memory. As a tree, JSON can take a hundred times its size.
 
-use serde::Deserialize;
 use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::error::Error;
@@ -15,12 +15,16 @@ const ENTRY_BYTES: usize = 128;
 
 pub(super) fn parse(text: &str) -> Result<Value, Error> {
     if tree_bytes(text) > MAX_TREE_BYTES {
-        return Err(Error::Gone(format!(
-            "an object in the guest has too many fields to read within {} MiB",
-            MAX_TREE_BYTES >> 20
-        )));
+        return Err(too_large());
     }
     serde_json::from_str(text).map_err(|_| invalid())
+}
+
+fn too_large() -> Error {
+    Error::Gone(format!(
+        "an object in the guest has too many fields to read within {} MiB",
+        MAX_TREE_BYTES >> 20
+    ))
 }
 
 /// serde's message could quote a Secret.
@@ -57,6 +61,15 @@ pub(super) fn metadata(text: &str) -> Result<Value, Error> {
         deletion_timestamp: Option<String>,
         finalizers: Vec<IgnoredAny>,
         labels: Labels,
+        owner_references: Vec<OwnerReference>,
+    }
+    #[derive(Deserialize, Serialize)]
+    #[serde(rename_all = "camelCase")]
+    struct OwnerReference {
+        api_version: String,
+        kind: String,
+        name: String,
+        uid: String,
     }
     #[derive(Default, Deserialize)]
     struct Labels {
@@ -64,7 +77,11 @@ pub(super) fn metadata(text: &str) -> Result<Value, Error> {
         addon: Option<String>,
     }
     let Object { metadata } = serde_json::from_str(text).map_err(|_| invalid())?;
+    if metadata.owner_references.len() > MAX_TREE_BYTES / (2 * MAP_BYTES) {
+        return Err(too_large());
+    }
     Ok(json!({ "metadata": {
+        "ownerReferences": metadata.owner_references,
         "uid": metadata.uid,
         "deletionTimestamp": metadata.deletion_timestamp,
         "finalizers": (!metadata.finalizers.is_empty()).then_some([""]),

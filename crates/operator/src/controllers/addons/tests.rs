@@ -1,5 +1,7 @@
 //! Syncs against a real API server, which is both the infrastructure and the guest.
 
+mod owners;
+
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use guestcluster_api::labels::ADDON_SOURCE;

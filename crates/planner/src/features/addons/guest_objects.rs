@@ -35,6 +35,10 @@ pub trait GuestObjects {
     async fn get(&self, path: &str) -> Result<Option<Value>, Self::Error>;
     /// Returns only what pruning needs, so that an object of any size can be pruned.
     async fn get_metadata(&self, path: &str) -> Result<Option<Value>, Self::Error>;
+    /// Reads one page of a list. Only the metadata of its items is needed.
+    async fn list_metadata(&self, path: &str) -> Result<Option<Value>, Self::Error> {
+        self.get(path).await
+    }
     /// Applies an object server-side, and returns the result.
     async fn apply(&self, path: &str, body: &str) -> Result<Value, Self::Error>;
     /// Deletes an object unless it was replaced.

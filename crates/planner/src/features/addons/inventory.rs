@@ -8,15 +8,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::manifest::Manifest;
+use super::owners::holds_data;
 use crate::model::digest::digest;
-
-/// Deleting one of these deletes data that the add-on did not create.
-const NEVER_PRUNED: [&str; 4] = [
-    "CustomResourceDefinition",
-    "Namespace",
-    "PersistentVolume",
-    "PersistentVolumeClaim",
-];
 
 /// The objects of all add-ons of a guest.
 pub type Inventory = BTreeMap<ObjectId, Entry>;
@@ -86,13 +79,17 @@ pub struct Entry {
 impl Entry {
     /// Returns whether to delete the object once no add-on has it.
     pub fn is_prunable(&self, id: &ObjectId) -> bool {
-        self.created && self.prune && !NEVER_PRUNED.contains(&&*id.kind)
+        self.created && self.prune && !holds_data(&id.kind)
     }
 
     /// Returns whether a restore may have rewound this entry: the object could have been released
     /// since. Built-in add-ons never release theirs.
     pub fn may_be_restored(&self, epoch: &str) -> bool {
-        self.epoch != epoch && !self.addon.starts_with(super::BUILT_IN)
+        self.epoch != epoch && !self.is_built_in()
+    }
+
+    pub(super) fn is_built_in(&self) -> bool {
+        self.addon.starts_with(super::BUILT_IN)
     }
 }
 

@@ -4,23 +4,24 @@
 //! - An object is in the inventory before it is created, so that an interrupted sync leaks nothing.
 //! - Nothing is pruned while any source is missing, invalid or held: the object may have moved there.
 //! - Nothing is pruned on the word of an entry from before a restore.
+//! - Nothing is pruned that owns data, directly or through other objects.
 //! - A sync without changes or drift only reads.
+
+mod prune;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use guestcluster_api::labels::ADDON_NAME;
 use guestcluster_api::quoted::quote;
 use guestcluster_api::status::{AddonPhase, AddonStatus};
 use kube::core::Status;
 
 use super::MAX_REMOVED;
 use super::guest_objects::GuestObjects;
-use super::inventory::{Entry, Inventory, ObjectId, fingerprint};
+use super::inventory::{Inventory, ObjectId, fingerprint};
 use super::manifest::Manifest;
 use super::readiness::waiting_for;
 use super::refusal;
 use crate::model::addons::{Addon, Request, Source};
-use crate::model::security::GROUP_BINDINGS;
 
 /// An add-on with its objects, or with what the user must fix.
 pub type Loaded<'a> = (&'a Addon, Result<Vec<Manifest>, String>);
@@ -213,68 +214,6 @@ impl<C: GuestObjects> Run<'_, C> {
         self.inventory.entry(id.clone()).or_default().applied = fingerprint(manifest, &live);
         self.wait(&addon.name, waiting_for(id, &live));
         Ok(())
-    }
-
-    async fn prune(&mut self, unusable: Option<&Addon>) {
-        self.client.start_phase();
-        let mut obsolete = self.inventory.clone();
-        obsolete.retain(|id, entry| {
-            !self.desired.contains_key(id)
-                && !self
-                    .unresolved
-                    .contains(&(id.kind.clone(), id.name.clone()))
-                && !self.incomplete.contains(&entry.addon)
-        });
-        let mut obsolete: Vec<_> = obsolete.into_iter().collect();
-        // In reverse apply order, so that no webhook outlives its server.
-        obsolete.sort_by_key(|(id, _)| std::cmp::Reverse(id.rank()));
-        // The rank at which each add-on waits: a finalizer may need the objects below it.
-        let mut waiting = BTreeMap::new();
-        for (id, entry) in obsolete {
-            // A removed binding must not grant access until some other add-on is fixed.
-            if let Some(Addon { name, .. }) = unusable.filter(|_| entry.addon != GROUP_BINDINGS) {
-                self.wait(
-                    &entry.addon,
-                    Some(format!("pruning waits for the source of add-on {name}")),
-                );
-            } else if waiting
-                .get(&entry.addon)
-                .is_none_or(|rank| *rank == id.rank())
-            {
-                match self.delete(&id, &entry).await {
-                    Ok(true) => {
-                        self.inventory.remove(&id);
-                        continue;
-                    }
-                    Ok(false) => self.wait(
-                        &entry.addon,
-                        Some(format!("waiting for the finalizers of {id}")),
-                    ),
-                    Err(error) => {
-                        self.fail(&entry.addon, &describe::<C>("delete", &id, &error, false));
-                    }
-                }
-                waiting.insert(entry.addon, id.rank());
-            }
-        }
-    }
-
-    /// Returns false while finalizers remain. Keeps an object without our label: a user has
-    /// replaced or claimed it.
-    async fn delete(&mut self, id: &ObjectId, entry: &Entry) -> Result<bool, C::Error> {
-        if entry.is_prunable(id)
-            && !entry.may_be_restored(self.epoch)
-            && let Some(path) = self.client.relocate(id, &entry.version).await?
-            && let Some(live) = self.client.get_metadata(&path).await?
-            && live["metadata"]["labels"][ADDON_NAME].is_string()
-        {
-            if live["metadata"]["deletionTimestamp"].is_null() {
-                self.client.delete(&path, &live).await?;
-                C::log(&entry.addon, id, "pruned");
-            }
-            return Ok(live["metadata"]["finalizers"][0].is_null());
-        }
-        Ok(true)
     }
 
     /// Writes the inventory if it has changed. Returns whether it is stored.

@@ -1,0 +1,129 @@
+//! Pruning keeps the owners of data. No garbage collector runs, so the tests look at the owners.
+
+use super::*;
+
+const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
+const SETS: &str = "/apis/apps/v1/namespaces/default/statefulsets";
+const ROLES: &str = "/apis/rbac.authorization.k8s.io/v1/clusterroles";
+const SET: &str = "---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: db}
+spec:
+  persistentVolumeClaimRetentionPolicy: {whenDeleted: Delete}
+  selector: {matchLabels: {a: b}}
+  template: {metadata: {labels: {a: b}}, spec: {containers: [{name: a, image: a}]}}
+";
+
+fn role(name: &str) -> String {
+    let kind = "apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole";
+    format!("---\n{{{kind}, metadata: {{name: {name}}}}}\n")
+}
+
+impl Fixture {
+    /// Creates an object that the one at the path `owner` owns.
+    async fn create_owned(&self, collection: &str, name: &str, owner: &str) {
+        let live = self.get(owner).await.unwrap();
+        let reference = json!({
+            "apiVersion": live["apiVersion"], "kind": live["kind"],
+            "name": live["metadata"]["name"], "uid": live["metadata"]["uid"],
+        });
+        let mut object = json!({ "metadata": { "name": name, "ownerReferences": [reference] } });
+        let spec = match collection.rsplit('/').next().unwrap() {
+            "persistentvolumeclaims" => json!({
+                "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } },
+            }),
+            "pods" => json!({ "containers": [{ "name": "a", "image": "a" }] }),
+            _ => Value::Null,
+        };
+        object["spec"] = spec;
+        self.send("POST", collection, object).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs tools"]
+async fn pruning_keeps_the_owners_of_data() {
+    let server = Server::start(&tools(), &std::env::temp_dir()).await;
+    let guest = Fixture(server.admin(), "");
+    keeps_a_stateful_set_and_what_it_needs(&guest).await;
+    follows_chains_across_pages(&guest).await;
+    keeps_the_owner_of_a_namespace(&guest).await;
+    ignores_ephemeral_volumes_and_built_in_addons(&guest).await;
+}
+
+async fn keeps_a_stateful_set_and_what_it_needs(guest: &Fixture) {
+    let (db, set) = (
+        guest.addon("db", &(map("password") + SET)).await,
+        format!("{SETS}/db"),
+    );
+    guest.sync(&[&db], "has 0 of 1 Pods").await;
+    guest.create_owned(CLAIMS, "data-db-0", &set).await;
+    let (message, writes) = guest.sync_with(&[], usize::MAX).await;
+    assert!(guest.get(&set).await.is_some() && guest.has("password").await);
+    let expected = "StatefulSet default/db is not pruned, because that would delete \
+        «PersistentVolumeClaim default/data-db-0»";
+    assert!(message.starts_with(expected), "{message}");
+    assert_eq!(writes, 0);
+
+    guest.send("DELETE", &set, json!({})).await;
+    guest.sync(&[], "").await;
+    assert!(!guest.has("password").await);
+}
+
+async fn follows_chains_across_pages(guest: &Fixture) {
+    let app = guest.addon("app", &(map("top") + &map("other"))).await;
+    guest.sync(&[&app], "").await;
+    for number in 0..101 {
+        let name = format!("a{number}");
+        let namespace = "/api/v1/namespaces/default";
+        guest.create_owned(CLAIMS, &name, namespace).await;
+    }
+    let (top, middle) = (format!("{MAPS}/top"), format!("{MAPS}/middle"));
+    guest.create_owned(MAPS, "middle", &top).await;
+    guest.create_owned(CLAIMS, "last", &middle).await;
+    guest.sync(&[], "default/last").await;
+    assert!(guest.has("top").await && !guest.has("other").await);
+
+    let kept = Addon {
+        prune: Some(false),
+        ..guest.addon("kept", &map("top")).await
+    };
+    guest.sync(&[&kept], "").await;
+    guest.sync(&[], "").await;
+    assert!(guest.has("top").await);
+}
+
+async fn keeps_the_owner_of_a_namespace(guest: &Fixture) {
+    let (app, path) = (
+        guest.addon("app", &role("tenant")).await,
+        format!("{ROLES}/tenant"),
+    );
+    guest.sync(&[&app], "").await;
+    guest.create_owned("/api/v1/namespaces", "t", &path).await;
+    guest.sync(&[], "would delete «Namespace t»").await;
+    guest
+        .send("DELETE", "/api/v1/namespaces/t", json!({}))
+        .await;
+    guest.sync(&[], "").await;
+    assert_eq!(guest.get(&path).await, None);
+}
+
+async fn ignores_ephemeral_volumes_and_built_in_addons(guest: &Fixture) {
+    let app = guest.addon("app", &map("web")).await;
+    let own = guest.addon("builtin.own", &map("own")).await;
+    guest.sync(&[&app, &own], "").await;
+    let (pods, accounts) = (
+        "/api/v1/namespaces/default/pods",
+        "/api/v1/namespaces/default/serviceaccounts",
+    );
+    let web = format!("{MAPS}/web");
+    guest.create_owned(accounts, "default", &web).await;
+    guest.create_owned(pods, "web", &web).await;
+    let pod = format!("{pods}/web");
+    guest.create_owned(CLAIMS, "web-scratch", &pod).await;
+    let path = format!("{MAPS}/own");
+    guest.create_owned(CLAIMS, "anchor", &path).await;
+    guest.sync(&[], "").await;
+    assert!(!guest.has("web").await && !guest.has("own").await);
+}
