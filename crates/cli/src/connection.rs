@@ -104,8 +104,15 @@ impl Connection {
         let merged = self.read().await?;
         let name = self.context.as_deref().filter(|name| !name.is_empty());
         let name = name.or(merged.current_context.as_deref());
+        let resolved = kubeconfig::resolve(merged, name);
+        let as_user = self.as_user.clone().filter(|name| !name.is_empty());
+        let as_user = as_user.or_else(|| resolved.as_ref().ok()?.auth_info.impersonate.clone());
+        anyhow::ensure!(
+            as_user.is_some() || self.as_group.is_empty(),
+            "--as-group needs --as"
+        );
         let pod = pod_config();
-        let mut config = match (kubeconfig::resolve(merged, name), pod.clone()) {
+        let mut config = match (resolved, pod.clone()) {
             (Err(kubeconfig::Error::NoServer), pod) => {
                 let mut pod =
                     pod.context("no cluster is configured: set --kubeconfig or $KUBECONFIG")?;
@@ -122,13 +129,9 @@ impl Connection {
         if let Some(namespace) = namespace.or(pod.map(|pod| pod.default_namespace)) {
             config.default_namespace = namespace;
         }
-        let user = &mut config.auth_info;
-        if let Some(name) = self.as_user.as_ref().filter(|name| !name.is_empty()) {
-            user.impersonate = Some(name.clone());
-        }
+        config.auth_info.impersonate = as_user;
         if !self.as_group.is_empty() {
-            anyhow::ensure!(user.impersonate.is_some(), "--as-group needs --as");
-            user.impersonate_groups = Some(self.as_group.clone());
+            config.auth_info.impersonate_groups = Some(self.as_group.clone());
         }
         Ok(config)
     }

@@ -53,7 +53,7 @@ impl Servers {
             tasks.spawn(async move {
                 while let Ok((stream, _)) = listener.accept().await {
                     let shared = Arc::clone(&shared);
-                    tokio::spawn(async move { shared.accept(name, stream).await });
+                    tokio::spawn(async move { Box::pin(shared.accept(name, stream)).await });
                 }
             });
         }
@@ -85,7 +85,7 @@ impl Shared {
         match name {
             "PLAIN" => self.serve(name, stream, None).await,
             "PROXY" => self.http_proxy(name, stream).await,
-            "TLS_PROXY" => self.http_proxy(name, self.tls.accept(stream).await?).await,
+            "TLS_PROXY" => Box::pin(self.http_proxy(name, self.tls.accept(stream).await?)).await,
             "SOCKS" => self.socks_proxy(stream).await,
             _ => self.serve_tls(name, stream).await,
         }
