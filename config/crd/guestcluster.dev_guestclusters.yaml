@@ -105,7 +105,7 @@ spec:
                           - message: an add-on name must consist of lowercase letters, digits or '-', such as cert-manager
                             rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
                         prune:
-                          description: "Delete the objects that the add-on created once they are removed from it, or it is removed.\nCRDs, Namespaces, PVs and PVCs are never deleted. Default: true, except for a CNI."
+                          description: "Delete the objects that the add-on created once they are removed from it, or it is removed.\nCRDs, Namespaces, PVs, PVCs and their owners are never deleted. Default: true, except for a CNI."
                           nullable: true
                           type: boolean
                         secret:
@@ -1379,7 +1379,7 @@ spec:
                 properties:
                   disks:
                     default: Delete
-                    description: Whether to `Delete` or `Retain` the machines' PVCs and the guest's volumes when the cluster is deleted.
+                    description: "Whether to `Delete` or `Retain` the machines' PVCs and the guest's volumes when the cluster is deleted.\nA volume whose reclaim policy is `Retain` always stays."
                     enum:
                     - Delete
                     - Retain

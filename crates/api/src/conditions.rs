@@ -100,6 +100,9 @@ documented! {
     /// No Node is short of disk, memory or PIDs, and no kubelet is denied its certificate. Does not
     /// affect Ready. Absent until that first happens.
     NodesHealthy,
+    /// The guest's scheduler and controller manager renew their Leases. Does not affect Ready.
+    /// Absent until one first fails to.
+    ControllersAvailable,
 }
 
 documented! {
@@ -374,4 +377,6 @@ documented! {
     MachineAltered,
     /// A machine was evicted from a host that is not being drained, and stays there.
     EvictionDeclined,
+    /// The guest's scheduler or controller manager holds no Lease, and does not work.
+    LeaseNotHeld,
 }

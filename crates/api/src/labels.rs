@@ -154,6 +154,8 @@ pub const CSI: &str = "guestcluster.dev/csi";
 /// On a PVC that outlived its cluster because of `deletion.disks: Retain`.
 /// As an annotation: on such a volume or snapshot.
 pub const RETAINED: &str = "guestcluster.dev/retained";
+/// Annotation on a guest's volume or snapshot: its policy in the guest, `Delete` or `Retain`.
+pub const RECLAIM_POLICY: &str = "guestcluster.dev/reclaim-policy";
 /// On the Pod and PVC that hold a restore's snapshot: their name.
 /// As an annotation: the ID of the restore that restarted flannel's Pods, or that changed a survivor's user-data.
 pub const RESTORE: &str = "guestcluster.dev/restore";
@@ -265,6 +267,8 @@ pub const ADDONS: &str = "guestcluster.dev/addons";
 pub const CONTENT: &str = "guestcluster.dev/content";
 /// Annotation on a guest Node that we cordoned: when its drain started (RFC 3339).
 pub const NODE_DRAIN: &str = "guestcluster.dev/drain-began";
+/// Annotation on a drained guest Node: it was cordoned before, and stays so afterwards.
+pub const NODE_WAS_CORDONED: &str = "guestcluster.dev/was-cordoned";
 
 /// Annotation on a drained guest Node: when the wait for its volumes to detach started (RFC 3339).
 pub const NODE_DETACH: &str = "guestcluster.dev/detach-began";

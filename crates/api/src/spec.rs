@@ -407,6 +407,7 @@ pub struct Deletion {
     #[serde(default)]
     pub protected: bool,
     /// Whether to `Delete` or `Retain` the machines' PVCs and the guest's volumes when the cluster is deleted.
+    /// A volume whose reclaim policy is `Retain` always stays.
     #[serde(default)]
     pub disks: DiskPolicy,
 }

@@ -5,3 +5,4 @@ pub mod api;
 pub mod client_cache;
 pub mod etcd;
 pub mod host_monitor;
+pub(crate) mod patient;

@@ -267,10 +267,10 @@ pub mod node_update {
 /// The observed state: an owned snapshot of everything that a plan depends on.
 pub mod observed {
     pub use crate::model::observed::{
-        AlarmKind, Certificate, Disk, Etcd, EtcdAlarm, EtcdDatabase, EtcdMaintenance, EtcdMember,
-        Guest, GuestNode, GuestPod, Infra, Launcher, Meta, Migratable, Migration, MigrationPolicy,
-        NetworkPolicy, Observed, Pause, PodAddresses, PodCounts, Predecessor, Probe, Progress,
-        Secret, Service, Slice, Vm, Vmi, Volume,
+        AlarmKind, Certificate, Components, Disk, Etcd, EtcdAlarm, EtcdDatabase, EtcdMaintenance,
+        EtcdMember, Guest, GuestNode, GuestPod, Infra, Launcher, Meta, Migratable, Migration,
+        MigrationPolicy, NetworkPolicy, Observed, Pause, PodAddresses, PodCounts, Predecessor,
+        Probe, Progress, Refusal, Secret, Service, Slice, Vm, Vmi, Volume,
     };
     pub use guestcluster_capacity::{Allocation, Host, Quantity, Usage};
     pub use guestcluster_placement::{
@@ -294,7 +294,9 @@ pub mod pod_ids {
 
 /// Predicts which machines a spec change creates and deletes.
 pub mod preview {
-    pub use crate::fleet::preview::{Change, Operation, Preview, Step, UsableWorkers, preview};
+    pub use crate::fleet::preview::{
+        Change, Loss, Operation, Preview, Step, UsableWorkers, losses, preview,
+    };
 }
 
 /// Decides which optional lists are read from a guest. Shared with the simulator, and not a stable API.
@@ -365,8 +367,8 @@ pub mod turns {
 /// PersistentVolumes for a guest's workloads, through KubeVirt's CSI driver.
 pub mod volumes {
     pub use crate::model::volumes::{
-        CsiObject, CsiSettings, CsiState, DRIVER, EXPANSION_GATE, HOTPLUG_GATE, gate_advice,
-        missing_gates,
+        CsiObject, CsiSettings, CsiState, DRIVER, EXPANSION_GATE, HOTPLUG_GATE, ReclaimPolicy,
+        gate_advice, missing_gates,
     };
 
     /// Compares the guest's VolumeAttachments with the volumes that are hotplugged into its VMs.

@@ -27,6 +27,7 @@ type Step = fn(&Context<'_>, &mut PlanBuilder) -> Flow;
 /// - `paused_vms` only reports. It is first because a paused VM explains the blockers of later steps.
 /// - `finalizer` and `ownership` precede the first object, so that nothing leaks.
 /// - `record` precedes everything that acts on a lasting fact.
+/// - `record_policies` precedes `hibernation`, after which the guest cannot be asked.
 /// - `isolation` and `revocation` precede everything that starts a machine.
 /// - `autoscaling` precedes everything that acts on a pool's size.
 /// - `addons` precedes whatever waits for Ready Nodes, because an add-on may be the CNI.
@@ -50,8 +51,10 @@ const STEPS: &[(Option<Activity>, Step)] = &[
     (None, delete),
     (Some(Activity::Ownership), finalizer),
     (Some(Activity::Ownership), ownership::step),
+    (Some(Activity::Ownership), security::issuer::set_owner),
     (Some(Activity::Routing), addresses::step),
     (Some(Activity::Revocation), record::step),
+    (Some(Activity::Ownership), volumes::decide::record_policies),
     (Some(Activity::Isolation), isolation::decide::step),
     (Some(Activity::Revocation), credentials::revocation::step),
     (Some(Activity::Revocation), credentials::kubeconfig::step),

@@ -40,6 +40,7 @@ mod images;
 mod infrastructure;
 mod isolation;
 mod latency;
+mod lived_in;
 mod load_balancer_limits;
 mod load_balancers;
 mod migration_policy;

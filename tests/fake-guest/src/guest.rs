@@ -161,7 +161,10 @@ impl Guest {
             "kube-scheduler",
         ];
         for component in statics.iter().filter(|_| boot.is_control_plane()) {
-            let meta = json!({ "annotations": { "kubernetes.io/config.mirror": "1" } });
+            let meta = json!({
+                "annotations": { "kubernetes.io/config.mirror": "1" },
+                "labels": { "component": component, "tier": "control-plane" },
+            });
             self.run_pod(&format!("{component}-{name}"), name, meta);
         }
     }

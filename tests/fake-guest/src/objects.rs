@@ -1,5 +1,7 @@
 //! The object store and REST handlers of a fake API server. Nothing is validated.
 
+mod dry_run;
+
 use std::collections::BTreeMap;
 
 use json_patch::{Patch, PatchOperation};
@@ -109,6 +111,9 @@ impl Objects {
     /// Handles a REST request.
     pub fn handle(&mut self, request: &Request) -> Reply {
         self.end_terminations(Timestamp::now());
+        if request.parameter("dryRun").is_some() {
+            return self.dry_run(request.clone());
+        }
         if request.path == "/api/v1" {
             let kind = json!({ "name": "configmaps", "kind": "ConfigMap", "namespaced": true });
             return Reply::Json(

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use guestcluster_api::labels;
 use guestcluster_foreign::snapshot::VolumeSnapshot;
+use guestcluster_planner::volumes::ReclaimPolicy;
 use guestcluster_planner::volumes::snapshots::Snapshot;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::store::Store;
@@ -40,6 +41,26 @@ pub(crate) fn snapshots(
             .flat_map(of)
             .collect()
     })
+}
+
+/// Returns the reclaim policies that are recorded on the guest's volumes, copies and snapshots.
+pub(crate) fn recorded_policies(
+    stores: &Stores,
+    guest: &NamespacedName,
+) -> BTreeMap<String, ReclaimPolicy> {
+    let all = [
+        volumes(&stores.disks, guest, labels::DISK_VOLUME, policy),
+        volumes(&stores.disks, guest, labels::DISK_COPY, policy),
+        volumes(&stores.snapshots, guest, labels::DISK_VOLUME, policy),
+    ];
+    let all = all.into_iter().flatten();
+    all.filter_map(|(name, policy)| Some((name, policy?)))
+        .collect()
+}
+
+fn policy(object: &impl Resource) -> Option<ReclaimPolicy> {
+    let text = object.annotations().get(labels::RECLAIM_POLICY)?;
+    Some(ReclaimPolicy::parse(text))
 }
 
 fn snapshot(object: &VolumeSnapshot) -> Snapshot {

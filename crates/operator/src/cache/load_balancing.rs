@@ -114,6 +114,16 @@ pub fn detect(hosts: &[&HostNode], services: &[&LoadBalancer], limits: &Limits) 
     site
 }
 
+/// Returns the addresses in use, with the name of their Service if it is in `namespace`.
+pub(crate) fn held_addresses(stores: &Stores, namespace: &str) -> Vec<(String, Option<String>)> {
+    stores.load_balancers.fold(Vec::new(), |mut all, service| {
+        let meta = &service.metadata;
+        let name = (meta.name.as_ref()).filter(|_| meta.namespace.as_deref() == Some(namespace));
+        all.extend((service.addresses.iter()).map(|address| (address.clone(), name.cloned())));
+        all
+    })
+}
+
 /// ServiceLB takes host ports from the first Service on, and also beside another load balancer.
 fn runs_service_lb(host: &HostNode) -> bool {
     let (k3s, rke2) = (arguments(host, "k3s"), arguments(host, "rke2"));

@@ -18,10 +18,11 @@ use guestcluster_shell::shutdown::Shutdown;
 
 use crate::error::Error;
 use crate::guest::client_cache::ClientCache;
+use crate::guest::patient::{self, CALL_TIMEOUT};
 use crate::handoff::addons::{AddonSyncs, Guest};
 use crate::infra_api::InfraApi;
 use crate::timing::STALL_TIMEOUT;
-use crate::writes::leader::{Leader, WRITE_TIMEOUT};
+use crate::writes::leader::Leader;
 use client::ObjectClient;
 
 /// Neither the sources nor the applied objects are watched.
@@ -79,7 +80,9 @@ async fn reconcile(
         || context.leader.check().is_ok() && syncs.if_current(&key, &request, |_| ()).is_some();
     let result = async {
         let addons = sources::load(context.infra, &request).await?;
-        let client = context.clients.uncached(&target, WRITE_TIMEOUT).await?;
+        let client = context.clients.uncached(&target, CALL_TIMEOUT).await?;
+        let (queue, key) = (syncs.queue.clone(), key.clone());
+        let client = patient::yielding(patient::client(client, None), queue, key);
         sync::sync(ObjectClient::new(client, &may_write), &addons, &request).await
     };
     let result = Box::pin(result).await;

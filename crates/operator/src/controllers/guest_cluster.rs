@@ -9,6 +9,7 @@
 
 mod admission;
 mod autoscaler;
+mod components;
 mod context;
 mod credentials;
 mod drift;
@@ -85,7 +86,6 @@ impl Context {
             return Ok(Requeue::After(STALE_CACHE_RETRY));
         }
         let mut state = self.memories.take(key);
-        state.timed_out.clear();
         if Box::pin(self.update_addresses_early(key, &cluster, &state)).await {
             // The next reconcile probes, even if the slices keep changing.
             state.probes.duration = Duration::ZERO;
@@ -196,8 +196,8 @@ impl Context {
         };
         log(&run, &execution, requeue);
         let reprobe = state.probes.is_unconfirmed().then_some(PROBE_RETRY);
-        let requeue =
-            reported.map(|postponed| postponed.into_iter().chain(reprobe).fold(requeue, sooner));
+        let waits = reprobe.into_iter().chain(state.components.recheck());
+        let requeue = reported.map(|postponed| waits.chain(postponed).fold(requeue, sooner));
         conclude(execution, requeue)
     }
 

@@ -8,11 +8,13 @@
 mod components;
 mod credentials;
 mod drain;
+pub(crate) mod dry_run;
 mod endpoint;
+mod finalizers;
 mod groups;
 mod join_access;
 mod kubeadm;
-mod leases;
+pub(crate) mod leases;
 pub(crate) mod list;
 mod mtu;
 mod node_update;
@@ -44,6 +46,7 @@ use serde_json::{Value, json};
 use crate::error::Error;
 use crate::guest::client_cache::{ClientCache, ClientKey};
 use crate::secrets::body::secret_body;
+pub use drain::DrainPreview;
 use list::{Lister, with_probe_timeout};
 pub use nodes::NodeFilter;
 use slim::{SlimNode, SlimToken, TOKEN_PREFIX, node_patch, own_token};
@@ -165,6 +168,7 @@ impl GuestApi<'_> {
         let admin_group = self.admin_group(&client).await?;
         let group_bindings = self.bound_groups(&client).await?;
         let kube_proxy = self.kube_proxy(&client).await?;
+        let nodes = self.with_drain_blockers(&client, nodes, filter).await;
         let pods = self.pods_to_evict(&client, &nodes, filter).await?;
         Ok(Guest {
             nodes,
@@ -253,11 +257,9 @@ impl GuestApi<'_> {
             "labels": { labels::MACHINE: machine, labels::MANAGED_BY: labels::OPERATOR },
         });
         let body = secret_body(metadata, BOOTSTRAP_TOKEN_SECRET_TYPE, &data);
-        self.calls
-            .create(&self.token_api().await?, &body)
-            .await
-            .map_err(Error::Guest)
-            .map(drop)
+        let created = self.calls.create(&self.token_api().await?, &body).await;
+        let secret = created.map_err(Error::Guest)?.into_object();
+        finalizers::ensure_not_held("Secret", &secret.metadata)
     }
 
     /// Extends a token until `expires` (Unix seconds).

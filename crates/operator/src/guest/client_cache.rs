@@ -24,7 +24,7 @@ use guestcluster_planner::action::CaKind;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::{Instant, monotonic, now};
 use http_body_util::Limited;
-use kube::client::{ClientBuilder, DynBody};
+use kube::client::DynBody;
 use kube::config::AuthInfo;
 use kube::{Client, Config};
 use rustls::pki_types::pem::PemObject;
@@ -251,7 +251,7 @@ pub fn bounded_client(config: Config) -> kube::Result<Client> {
     limited_client(config, READ_TIMEOUT)
 }
 
-fn limited_client(mut config: Config, read_timeout: Duration) -> kube::Result<Client> {
+pub(crate) fn limited_client(mut config: Config, read_timeout: Duration) -> kube::Result<Client> {
     config.connect_timeout = Some(CONNECT_TIMEOUT);
     config.read_timeout = Some(read_timeout);
     config.default_retry = false;
@@ -259,7 +259,7 @@ fn limited_client(mut config: Config, read_timeout: Duration) -> kube::Result<Cl
     let limited = |response: http::Response<Box<DynBody>>| {
         response.map(|body| Limited::new(body, MAX_RESPONSE_BYTES))
     };
-    let builder = ClientBuilder::try_from(config)?;
+    let builder = guestcluster_shell::client::builder(&config)?;
     Ok(builder.with_layer(&MapResponseLayer::new(limited)).build())
 }
 

@@ -11,8 +11,6 @@ use crate::error::Error;
 /// Timeout for one request to the infrastructure. A healthy leader always has more time left on its
 /// Lease.
 pub(crate) const API_TIMEOUT: Duration = Duration::from_secs(15);
-/// Timeout for all calls of one write to a guest.
-pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_secs(8);
 /// Time for a request in flight to land before the Lease expires.
 const LEASE_MARGIN: Duration = Duration::from_secs(5);
 

@@ -1,12 +1,16 @@
 //! Determines what prevents a new machine from being created or from joining.
 
-use guestcluster_api::Reason;
+use guestcluster_api::labels::Role;
+use guestcluster_api::{Reason, names};
 
 use super::machines::MachineView;
 use super::networks::{allocation, checks};
 use super::{Context, backup, etcd, priority, rotation, spread};
 use crate::model::action::{Blocker, CaKind};
 use crate::model::desired::Pool;
+
+/// The node controller's taint on a Node whose kubelet has stopped reporting.
+const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 
 /// Returns why a new machine could not join. Checked before a machine is removed ahead of its
 /// replacement.
@@ -28,6 +32,9 @@ pub(crate) fn replacement(context: &Context<'_>, pool: &str) -> Option<String> {
     if observed.is_endpoint_down() {
         return Some("the endpoint is unreachable".to_owned());
     }
+    if let Some(cause) = silent_vip(context).or_else(|| hindered_join(context, pool)) {
+        return Some(cause);
+    }
     // A replacement would be rejected too, unless this machine is new and waits for quota that a
     // removal would free.
     let is_rejected = |m: &&MachineView<'_>| {
@@ -44,6 +51,48 @@ pub(crate) fn replacement(context: &Context<'_>, pool: &str) -> Option<String> {
         .or_else(|| allocation::replacement_shortfall(context, context.desired.pool(pool)?))
         .map(|blocker| blocker.message);
     blocker.or_else(|| priority::missing_class(&observed.infra, context.desired.pool(pool)?))
+}
+
+/// The operator cannot dial a VIP, but each worker's kubelet reports through it.
+fn silent_vip(context: &Context<'_>) -> Option<String> {
+    let vip = context.desired.endpoint().vip.as_ref()?;
+    let runs = |m: &&MachineView<'_>| {
+        m.role == Role::Worker
+            && m.live_vmi().is_some_and(|vmi| vmi.phase == "Running")
+            && !(m.host_is_dead || m.pause().is_some())
+    };
+    let workers = context.machines.values().filter(runs);
+    let mut nodes = workers.filter_map(|m| m.node).peekable();
+    nodes.peek()?;
+    let is_silent = nodes.all(|node| !node.ready && node.taints.contains(UNREACHABLE));
+    is_silent.then(|| {
+        format!(
+            "no worker reports through the VIP {}, which may be down. If it works, delete the \
+             VirtualMachine of each failed worker",
+            vip.address
+        )
+    })
+}
+
+/// Returns what in the guest would stop `kubeadm join` or a new kubelet.
+fn hindered_join(context: &Context<'_>, pool: &str) -> Option<String> {
+    let components = &context.observed.components;
+    if let Some(refusal) = components.refusal.as_ref().filter(|own| own.blocks_joins) {
+        return Some(refusal.message.clone());
+    }
+    if (components.leaderless.iter().flatten()).any(|name| *name == "kube-controller-manager") {
+        return Some("kube-controller-manager holds no Lease, and signs no certificate".to_owned());
+    }
+    let pods = components.etcd_pods.as_ref();
+    let pods = pods.filter(|_| pool == names::CONTROL_PLANE_POOL)?;
+    let members = context.machines.values().filter(|m| m.votes());
+    let (found, missing): (Vec<_>, Vec<_>) = members.partition(|m| pods.contains(&m.name));
+    // One Pod is enough, but it may be that of the machine which goes.
+    let machine = missing.first().filter(|_| found.len() < 2)?;
+    Some(format!(
+        "kubeadm finds etcd through its mirror Pods, and kube-system/etcd-{} is missing",
+        machine.name
+    ))
 }
 
 /// Returns why no machine can be created in the pool.

@@ -6,6 +6,7 @@
 mod assumptions;
 mod images;
 mod impact;
+mod losses;
 mod state;
 
 use guestcluster_api::labels::Role;
@@ -23,6 +24,7 @@ use crate::model::disruption::DisruptionReason;
 use crate::model::observed::{Infra, Observed};
 use crate::model::revision::hold;
 pub use impact::UsableWorkers;
+pub use losses::{Loss, losses};
 use state::State;
 
 /// A proposed change to one guest.

@@ -1,11 +1,14 @@
 //! Reads from a guest's status what keeps it from being current. A healthy idle guest yields nothing.
 
+use guestcluster_api::requests::Request;
+use guestcluster_api::status::MachineStatus;
 use guestcluster_api::{ConditionType, GuestCluster, GuestClusterClass, Reason, names};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::tz::Offset;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::ResourceExt;
 
-use crate::facts::machines::recorded;
+use crate::facts::machines::{Phase, recorded};
 
 /// When an image is old, unless a class sets a maximum age.
 const OLD_IMAGE: SignedDuration = SignedDuration::from_hours(90 * 24);
@@ -24,12 +27,16 @@ pub enum Concern {
     ImageOld,
     /// A machine runs a version whose support its class has ended.
     VersionUnsupported,
+    /// The guest refuses an eviction, or a drain does not begin because it could not finish.
+    DrainBlocked,
+    /// kube-scheduler or kube-controller-manager holds no Lease.
+    ControllersUnavailable,
 }
 
 impl Concern {
     /// Returns the value of the metric label.
     pub const fn as_str(self) -> &'static str {
-        guestcluster_api::variant_name! { self => Paused AddonsNotReady RenewalDue ImageOld VersionUnsupported }
+        guestcluster_api::variant_name! { self => Paused AddonsNotReady RenewalDue ImageOld VersionUnsupported DrainBlocked ControllersUnavailable }
     }
 }
 
@@ -60,6 +67,15 @@ pub fn concerns(
             Concern::VersionUnsupported,
             class.is_some_and(|class| is_unsupported(guest, class, now)),
         ),
+        (
+            Concern::DrainBlocked,
+            condition(guest, ConditionType::Stalled, "False")
+                .is_some_and(|c| c.reason == Reason::DrainBlocked.as_str()),
+        ),
+        (
+            Concern::ControllersUnavailable,
+            condition(guest, ConditionType::ControllersAvailable, "False").is_some(),
+        ),
     ];
     let applies = |(concern, holds)| {
         (holds && (concern == Concern::Paused || is_running(guest))).then_some(concern)
@@ -85,7 +101,7 @@ pub fn rollout_progress(guest: &GuestCluster) -> Option<u32> {
     Some(ordinals.fold(0, u32::wrapping_add))
 }
 
-/// Returns the machines that are being removed, or evicted from their hosts.
+/// Returns the machines that are being removed, evicted from their hosts, or restarted.
 pub fn draining(guest: &GuestCluster) -> impl Iterator<Item = &str> {
     // An unmanaged machine has a blocked eviction even if nobody drains its host.
     let mut conditions = guest.status.iter().flat_map(|status| &status.conditions);
@@ -94,12 +110,22 @@ pub fn draining(guest: &GuestCluster) -> impl Iterator<Item = &str> {
     machines
         .filter(move |machine| {
             machine.leaving.is_some()
+                || awaits_restart(guest, machine)
                 || machine
                     .eviction
                     .iter()
                     .any(|own| !own.blocked || lacks_host)
         })
         .map(|machine| &*machine.name)
+}
+
+fn awaits_restart(guest: &GuestCluster, machine: &MachineStatus) -> bool {
+    let key = format!("{}{}", Request::Restart.prefix(), machine.name);
+    let requested = guest.annotations().get(&key);
+    requested.is_some()
+        && requested == Request::Restart.value(guest, &machine.name)
+        && machine.phase != Phase::Stopped.as_str()
+        && is_running(guest)
 }
 
 pub(super) fn image_time(guest: &GuestCluster) -> Option<Timestamp> {

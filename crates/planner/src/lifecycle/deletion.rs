@@ -65,6 +65,13 @@ fn remove(context: &Context<'_>, plan: &mut PlanBuilder, undo_restore: UndoResto
         let name = guestcluster_api::names::endpoint_service(&context.desired.identity.name);
         plan.delete(Kind::TlsRoute, &name, &route.meta, &reason);
     }
+    // Without its VMs, the guest cannot be asked again.
+    if !volumes::ensure_recorded(context, plan) {
+        let message = "Recording the reclaim policies of the guest's volumes";
+        plan.block(Reason::Pending, message);
+        plan.requeue_at(context.in_seconds(2), "reclaim policies");
+        return;
+    }
     for (name, vm) in &observed.vms {
         plan.destroy(
             context,
@@ -82,8 +89,7 @@ fn remove(context: &Context<'_>, plan: &mut PlanBuilder, undo_restore: UndoResto
         plan.requeue_at(context.in_seconds(10), "VM shutdown");
         return;
     }
-    let retains = context.desired.disks == DiskPolicy::Retain;
-    if retains && !undo_restore(context, plan) {
+    if !undo_restore(context, plan) {
         return;
     }
     // The CA Secret must outlast the volumes, because its age identifies them.
@@ -91,7 +97,13 @@ fn remove(context: &Context<'_>, plan: &mut PlanBuilder, undo_restore: UndoResto
         plan.requeue_at(context.in_seconds(10), "volume deletion");
         return;
     }
-    let mut remaining = remove_disks(context, plan, &reason);
+    remove_rest(context, plan, &reason);
+}
+
+/// Deletes what the VMs used, and then removes the finalizer.
+fn remove_rest(context: &Context<'_>, plan: &mut PlanBuilder, reason: &str) {
+    let observed = context.observed;
+    let mut remaining = remove_disks(context, plan, reason);
     let policies = observed.migration_policies.iter().flatten();
     let policies = policies.map(|(name, policy)| (Kind::MigrationPolicy, name, &policy.meta));
     let slices = observed.slices.iter();
@@ -101,11 +113,11 @@ fn remove(context: &Context<'_>, plan: &mut PlanBuilder, undo_restore: UndoResto
     let secrets = observed.secrets.iter();
     let secrets = secrets.map(|(name, secret)| (Kind::Secret, name, &secret.meta));
     for (kind, name, meta) in slices.chain(services).chain(secrets).chain(policies) {
-        plan.delete(kind, name, meta, &reason);
+        plan.delete(kind, name, meta, reason);
         remaining += 1;
     }
     for (name, policy) in &observed.network_policies {
-        plan.delete(Kind::NetworkPolicy, name, &policy.meta, &reason);
+        plan.delete(Kind::NetworkPolicy, name, &policy.meta, reason);
         remaining += 1;
     }
     if remaining == 0 {

@@ -159,12 +159,16 @@ fn address_refusal(
 ) -> Option<String> {
     let address = fixed(desired, service)?;
     let has_it = |live: &Service| live.load_balancer.contains(address);
-    let is_taken = !observed.services.get(mirror).is_some_and(has_it)
-        && observed.services.values().any(has_it);
-    fixed_address::refusal(address, observed.infra.load_balancer_addresses.as_deref()).or_else(|| {
-        (is_taken && is_exchanged(desired, observed, mirror, address) != Some(true)).then(|| {
-            format!("Another Service of this guest has the address {address}: give that one another spec.loadBalancerIP, or recreate it")
-        })
+    let allowed = observed.infra.load_balancer_addresses.as_deref();
+    let refusal = fixed_address::refusal(address, allowed);
+    if refusal.is_some() || observed.services.get(mirror).is_some_and(has_it) {
+        return refusal;
+    }
+    if !observed.services.values().any(has_it) {
+        return fixed_address::foreign_holder(observed, address);
+    }
+    (is_exchanged(desired, observed, mirror, address) != Some(true)).then(|| {
+        format!("Another Service of this guest has the address {address}: give that one another spec.loadBalancerIP, or recreate it")
     })
 }
 

@@ -3,6 +3,7 @@
 //! Infrastructure objects come from watches. Results of network calls are wrapped in [`Probe`], so
 //! that unknown is never mistaken for absent.
 
+mod components;
 mod etcd;
 mod guest;
 mod kubevirt;
@@ -39,6 +40,7 @@ use super::site::load_balancing::LoadBalancing;
 use super::turn::Turn;
 use super::volumes::CsiState;
 
+pub use components::{Components, Refusal};
 pub use etcd::{AlarmKind, EtcdAlarm, EtcdDatabase, EtcdMaintenance};
 pub use guest::{Etcd, EtcdMember, Guest, GuestNode, GuestPod, PodCounts};
 pub use kubevirt::{
@@ -117,6 +119,8 @@ pub struct Observed {
     pub rejections: BTreeMap<String, String>,
     /// Why a system component of the guest does not start.
     pub component_failure: Option<String>,
+    /// What keeps those that have started from working.
+    pub components: Components,
     /// Why user-data cannot be rendered, by pool.
     pub user_data_errors: BTreeMap<String, String>,
     /// The first such pool of a waiting edit, with its error.
@@ -276,6 +280,9 @@ pub struct Infra {
     pub pod_ids: Option<PodIds>,
     /// The namespace's annotation `guestcluster.dev/load-balancer-addresses`.
     pub load_balancer_addresses: Option<String>,
+    /// The addresses that LoadBalancer Services hold, with the Service's name if it is in the
+    /// namespace. Collected only for a guest with fixed addresses.
+    pub held_addresses: Vec<(String, Option<String>)>,
     /// Pod CIDRs. Empty if unknown.
     pub pod_ranges: Vec<Cidr>,
     /// Service CIDRs. Empty if unknown.

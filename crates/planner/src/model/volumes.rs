@@ -122,6 +122,45 @@ pub struct CsiState {
     pub missing_gates: Vec<&'static str>,
     /// Differences in attachments that have lasted, and that this reconcile has read again.
     pub mismatches: BTreeSet<attachments::Mismatch>,
+    /// The policy that is recorded on each volume, copy and snapshot. A missing one is unknown.
+    pub recorded_policies: BTreeMap<String, ReclaimPolicy>,
+    /// The policies in the guest, by volume or snapshot. `None` if they could not be read.
+    pub guest_policies: Option<BTreeMap<String, ReclaimPolicy>>,
+}
+
+impl CsiState {
+    /// Returns whether the guest is known to let this volume or snapshot be deleted.
+    pub(crate) fn is_reclaimable(&self, name: &str) -> bool {
+        self.recorded_policies.get(name) == Some(&ReclaimPolicy::Delete)
+    }
+}
+
+/// A PersistentVolume's reclaim policy, or a VolumeSnapshotContent's deletion policy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum ReclaimPolicy {
+    /// The data is deleted with the guest.
+    Delete,
+    /// The data outlives the guest.
+    Retain,
+}
+
+impl ReclaimPolicy {
+    /// Anything but `Delete` keeps the data.
+    pub fn parse(text: &str) -> Self {
+        if text == Self::Delete.as_str() {
+            Self::Delete
+        } else {
+            Self::Retain
+        }
+    }
+
+    pub(crate) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Delete => "Delete",
+            Self::Retain => "Retain",
+        }
+    }
 }
 
 /// One of the controller's objects.

@@ -2,6 +2,7 @@
 
 mod blocked;
 mod capacity;
+mod controllers;
 mod devices;
 mod guest;
 mod infrastructure;
@@ -33,7 +34,7 @@ pub(crate) use storage::sharing as disks_sharing_storage;
 
 /// Conditions that appear once their feature is used, and then stay. `BackupHealthy` is not one:
 /// a guest without backups is worth a line, and released plugins read it.
-const OPTIONAL: [ConditionType; 9] = [
+const OPTIONAL: [ConditionType; 10] = [
     ConditionType::MtuVerified,
     ConditionType::VolumesReady,
     ConditionType::LoadBalancersReady,
@@ -43,6 +44,7 @@ const OPTIONAL: [ConditionType; 9] = [
     ConditionType::NetworkPoliciesEnforced,
     ConditionType::NodeImageAvailable,
     ConditionType::NodesHealthy,
+    ConditionType::ControllersAvailable,
 ];
 
 fn is_omitted(type_: ConditionType, previous: &[Condition]) -> bool {
@@ -85,6 +87,7 @@ pub(super) fn conditions(
         features::security::condition::is_in_use(facts),
         features::baking::condition::is_in_use(facts, has_image),
         verdicts[&ConditionType::NodesHealthy].0 == Status::False,
+        verdicts[&ConditionType::ControllersAvailable].0 == Status::False,
     ];
     for (type_, in_use) in OPTIONAL.into_iter().zip(in_use) {
         if !in_use && is_omitted(type_, previous) {
@@ -178,6 +181,9 @@ fn keep_during_startup(
             drift::condition::is_incomplete(facts) && !is_new_drift
         }
         ConditionType::StorageSpread => facts.observed.volumes.is_none(),
+        ConditionType::ControllersAvailable => {
+            verdict.0 == Status::Unknown && facts.observed.guest.known().is_some()
+        }
         _ => false,
     };
     before
@@ -244,6 +250,7 @@ fn evaluate(type_: ConditionType, facts: &Facts<'_>) -> Option<Verdict> {
         ConditionType::EtcdHealthy => etcd::condition::healthy(facts),
         ConditionType::WorkersAvailable => guest::workers(facts),
         ConditionType::NodesHealthy => nodes::healthy(facts),
+        ConditionType::ControllersAvailable => controllers::available(facts),
         ConditionType::MtuVerified => mtu::condition::verified(facts),
         ConditionType::InSync => drift::condition::in_sync(facts),
         ConditionType::UpToDate => lifecycle::up_to_date(facts),

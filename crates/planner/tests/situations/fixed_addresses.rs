@@ -74,3 +74,28 @@ fn each_service_gets_its_own(#[case] wanted: [u8; 3], #[case] expected: [u8; 3])
     }
     assert_eq!(held, expected.map(|host| Some(address(host))));
 }
+
+#[rstest]
+#[case::same_namespace(Some("other-api"), "The infrastructure Service other-api has")]
+#[case::other_namespace(None, "A Service of another infrastructure namespace has")]
+fn an_address_that_is_held_outside_the_guest_is_not_requested(
+    #[case] holder: Option<&str>,
+    #[case] cause: &str,
+) {
+    let guest = two_workers().with(|spec| {
+        spec.load_balancers.enabled = true;
+        spec.load_balancers.fixed_addresses = true;
+    });
+    let mut world = settled(guest.build());
+    world.infra_mut().load_balancer_addresses = Some("192.0.2.0/28".to_owned());
+    let patch = json!({ "spec": { "loadBalancerIP": address(1) } });
+    *world.services_mut() = Vec::from_iter(service("a", &patch));
+    assert_eq!(objects(world.dry_run().0).count(), 1);
+    world.infra_mut().held_addresses = vec![(address(1), holder.map(str::to_owned))];
+    let (plan, status) = world.dry_run();
+    assert_eq!(objects(plan).count(), 0);
+    super::spec::assert_has(
+        &super::spec::condition(&status, "LoadBalancersReady"),
+        cause,
+    );
+}

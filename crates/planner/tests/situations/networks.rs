@@ -228,3 +228,44 @@ fn unusable_network_creates_no_vm(#[case] key: &str, #[case] value: Value, #[cas
     assert!(message.contains(expected), "{message}");
     assert!(!world.run_until(30, |world, _| !world.running().is_empty()));
 }
+
+/// A worker whose kubelet reports, although as not ready, shows that the VIP works.
+#[rstest]
+#[case::silent(true)]
+#[case::reports(false)]
+fn no_machine_is_removed_while_no_worker_reports_through_the_vip(#[case] is_silent: bool) {
+    let mut world = world(vip_guest(&nic()));
+    set_range(&mut world, 8);
+    world.infra_mut().hosts.truncate(3);
+    settle(&mut world);
+    let cut_off = |world: &World| {
+        let mut observed = world.observe();
+        if let Probe::Known(guest) = &mut observed.guest {
+            let node = guest.nodes.get_mut("prod-general-1").unwrap();
+            node.ready = false;
+            node.taints
+                .extend(is_silent.then(|| "node.kubernetes.io/unreachable".to_owned()));
+        }
+        world.dry_run_with(&observed)
+    };
+    let unhealthy = cut_off(&world).1;
+    world.edit(|guest| {
+        guest.status = Some(unhealthy.clone());
+        guest.spec.control_plane.machine.cpu = 5;
+    });
+    world.skip(k8s_openapi::jiff::SignedDuration::from_mins(20));
+    let (plan, status) = cut_off(&world);
+    let removed: Vec<_> = plan.departures.unwrap().into_keys().collect();
+    if is_silent {
+        assert_eq!(removed, [""; 0]);
+        for type_ in ["Remediating", "UpToDate"] {
+            let found = super::spec::condition(&status, type_);
+            assert!(
+                found.contains("VIP 192.0.2.5, which may be down"),
+                "{found}"
+            );
+        }
+    } else {
+        assert_eq!(removed, ["prod-cp-1", "prod-general-1"]);
+    }
+}

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod losses;
+
 use guestcluster_api::spec::CapacityPolicy;
 use guestcluster_api::{GuestCluster, GuestClusterSpec};
 use guestcluster_planner::action::Kind;

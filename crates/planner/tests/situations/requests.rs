@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod drains;
+
 use std::collections::BTreeMap;
 
 use guestcluster_api::ConditionType;

@@ -114,3 +114,42 @@ fn kubelets_of_an_earlier_release_are_answered_until_they_are_replaced() {
     settle(&mut world);
     assert!(world.observe().security.requests.is_none());
 }
+
+#[test]
+fn hibernated_guest_owns_its_issuer_again_and_publishes_nothing_new() {
+    let mut world = guest();
+    let mut observed = world.observe();
+    observed.security.keys = Some(vec![[("kid", "old".to_owned())].into()]);
+    observed.security.published = Some(Box::default());
+    let [Action::Security(SecurityAction::PublishIssuer(map))] = &actions(&world, &observed)[..]
+    else {
+        panic!("the keys are not published");
+    };
+    world.edit(|cluster| cluster.spec.hibernated = true);
+    settle(&mut world);
+    let (mut observed, mut orphaned) = (world.observe(), map.clone());
+    observed.security.keys = Some(vec![[("kid", "new".to_owned())].into()]);
+    orphaned["metadata"]["ownerReferences"].take();
+    observed.security.published = serde_json::from_value(orphaned).unwrap();
+    let expected = Action::Security(SecurityAction::PublishIssuer(map.clone()));
+    assert_eq!(actions(&world, &observed), [expected]);
+    observed.security.published = serde_json::from_value(map.clone()).unwrap();
+    assert_eq!(actions(&world, &observed), []);
+}
+
+#[test]
+fn policies_are_not_called_unenforced_while_the_engine_runs() {
+    let mut world = guest().with_controllers();
+    let enforced = |world: &World| {
+        let mut observed = world.observe();
+        observed.security.has_policies = Some(true);
+        super::spec::condition(&world.dry_run_with(&observed).1, "NetworkPoliciesEnforced")
+    };
+    world.edit(|cluster| cluster.spec.security.network_policies = true);
+    settle(&mut world);
+    world.edit(|cluster| cluster.spec.security.network_policies = false);
+    let found = enforced(&world);
+    assert!(found.starts_with("Unknown AddonProgressing"), "{found}");
+    settle(&mut world);
+    assert!(enforced(&world).starts_with("False PoliciesNotEnforced"));
+}

@@ -1,6 +1,8 @@
 //! The CSI driver and the guest's volumes. The driver's Pods never run in the simulator.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod reclaim;
+
 use guestcluster_api::GuestCluster;
 use guestcluster_api::spec::DiskPolicy;
 use guestcluster_planner::action::Kind;

@@ -44,6 +44,8 @@ pub(super) struct Guest {
     pub(super) approved: std::collections::BTreeSet<String>,
     /// Pods by Node.
     pub(super) pods: BTreeMap<String, Vec<GuestPod>>,
+    /// UIDs of the Nodes that were cordoned before their drain.
+    pub(super) cordoned_before: BTreeSet<String>,
 }
 
 /// A member of etcd.
@@ -99,6 +101,32 @@ impl World {
     /// Returns a guest Node for editing.
     pub fn node_mut(&mut self, name: &str) -> Option<&mut GuestNode> {
         self.guest.nodes.get_mut(name)
+    }
+
+    /// Returns the Pods of a guest Node for editing.
+    pub fn pods_mut(&mut self, node: &str) -> &mut Vec<GuestPod> {
+        self.guest.pods.entry(node.to_owned()).or_default()
+    }
+
+    pub(super) fn set_drain(
+        &mut self,
+        name: &str,
+        uid: &str,
+        since: Option<Timestamp>,
+    ) -> Result<(), String> {
+        let known = self.guest.nodes.get_mut(name).filter(|n| n.uid == uid);
+        let (node, cordoned) = (
+            known.ok_or("no such Node")?,
+            &mut self.guest.cordoned_before,
+        );
+        if !node.unschedulable {
+            cordoned.remove(uid);
+        } else if node.drained_since.is_none() {
+            cordoned.insert(uid.to_owned());
+        }
+        node.unschedulable = since.is_some() || cordoned.remove(uid);
+        node.drained_since = since;
+        Ok(())
     }
 
     pub(super) fn update_node(&mut self, update: &NodeUpdate) -> Result<(), String> {

@@ -62,7 +62,7 @@ impl World {
             claims: objects.pvcs.clone(),
             volumes: self.volumes(),
             vms: objects.vms.clone(),
-            csi: objects.csi.clone(),
+            csi: self.observe_csi(),
             autoscaler: objects.autoscaler.clone(),
             instances: self.labelled_vmis(),
             migrations: objects

@@ -312,12 +312,7 @@ impl World {
                 self.guest.addons =
                     Some(repository.map_or(version.clone(), |r| format!("{r}:{version}")));
             }
-            Action::SetDrain { node, uid, since } => {
-                let known = self.guest.nodes.get_mut(node).filter(|n| n.uid == *uid);
-                let node = known.ok_or("no such Node")?;
-                node.unschedulable = since.is_some();
-                node.drained_since = *since;
-            }
+            Action::SetDrain { node, uid, since } => self.set_drain(node, uid, *since)?,
             Action::Evict { node, pods } => self.evict_pods(node, pods),
             Action::DeleteNode { node, uid } => {
                 self.guest

@@ -7,6 +7,7 @@ use guestcluster_planner::action::{Kind, VersionedRef};
 use guestcluster_planner::desired::Identity;
 use guestcluster_planner::observed::Secret;
 use guestcluster_planner::record;
+use guestcluster_planner::volumes::ReclaimPolicy;
 use guestcluster_planner::{Action, Observed};
 
 use super::World;
@@ -142,6 +143,9 @@ impl World {
             (self.objects.meta(object.kind, &object.name), action)
         {
             meta.retained |= annotations.contains_key(labels::RETAINED);
+            if let Some(policy) = annotations.get(labels::RECLAIM_POLICY) {
+                self.record_policy(&object.name, ReclaimPolicy::parse(policy));
+            }
         }
         let secret = self.objects.secrets.get_mut(&object.name);
         let (Some(secret), Action::Annotate { annotations, .. }) = (secret, action) else {

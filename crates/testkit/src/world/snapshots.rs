@@ -4,6 +4,7 @@ use guestcluster_api::labels;
 use guestcluster_planner::action::Object;
 use guestcluster_planner::backup::volumes::key;
 use guestcluster_planner::observed::{Disk, Meta};
+use guestcluster_planner::volumes::ReclaimPolicy;
 use guestcluster_planner::volumes::snapshots::Snapshot;
 use serde_json::json;
 
@@ -39,6 +40,9 @@ impl World {
             snapshot.total = volumes.len().try_into().unwrap_or_default();
             snapshot.claim = json!({ "resources": { "requests": { "storage": "1Gi" } } });
             self.copy_data(volume, &name);
+            if !for_backup {
+                self.record_default_policy(&name);
+            }
             let all = self.objects.csi.snapshots.get_or_insert_default();
             all.insert(name, snapshot);
         }
@@ -56,6 +60,7 @@ impl World {
         csi.data_volumes.remove(name);
         csi.copies.remove(name);
         csi.cloned_from.remove(name);
+        csi.recorded_policies.remove(name);
         self.objects.volume_data.remove(name);
         if let Some(snapshots) = &mut csi.snapshots {
             snapshots.remove(name);
@@ -74,6 +79,9 @@ impl World {
                 .violate(format!("{name} was cloned while a machine ran"));
         }
         self.copy_data(source, &name);
+        if let Some(policy) = body["metadata"]["annotations"][labels::RECLAIM_POLICY].as_str() {
+            self.record_policy(&name, ReclaimPolicy::parse(policy));
+        }
         let (csi, disk) = (
             &mut self.objects.csi,
             Disk {

@@ -1,4 +1,4 @@
-//! Simulates PV node affinity.
+//! Simulates the guest's volumes, and PV node affinity.
 
 use std::collections::BTreeMap;
 
@@ -6,6 +6,7 @@ use guestcluster_planner::action::NodeAnnotation;
 use guestcluster_planner::observed::{
     SelectorKey, SelectorOperator, SelectorRequirement, Volume, VolumeAffinity,
 };
+use guestcluster_planner::volumes::{CsiState, ReclaimPolicy};
 
 use super::{Fault, World};
 
@@ -13,6 +14,9 @@ impl World {
     /// Creates a volume as the CSI driver would, attached to `machine` or to none.
     pub fn set_csi_volume(&mut self, volume: &str, machine: Option<&str>) {
         let meta = self.new_meta(None, None);
+        if !self.objects.csi.data_volumes.contains_key(volume) {
+            self.record_default_policy(volume);
+        }
         self.objects
             .csi
             .data_volumes
@@ -24,6 +28,41 @@ impl World {
             vmi.hotplugged
                 .extend((machine == Some(name)).then(|| volume.to_owned()));
         }
+    }
+
+    /// Sets the policy of a volume or snapshot in the guest. `None` deletes its PV or content.
+    pub fn set_reclaim_policy(&mut self, name: &str, policy: Option<ReclaimPolicy>) {
+        let policies = self.objects.csi.guest_policies.get_or_insert_default();
+        policies.remove(name);
+        policies.extend(policy.map(|policy| (name.to_owned(), policy)));
+    }
+
+    /// Removes the recorded policy, which a new volume and one of an earlier release lack.
+    pub fn forget_reclaim_policy(&mut self, name: &str) {
+        self.objects.csi.recorded_policies.remove(name);
+    }
+
+    /// Marks a volume as left by an earlier guest.
+    pub fn mark_retained(&mut self, volume: &str) {
+        if let Some(disk) = self.objects.csi.data_volumes.get_mut(volume) {
+            disk.meta.retained = true;
+        }
+    }
+
+    pub(super) fn record_default_policy(&mut self, name: &str) {
+        self.set_reclaim_policy(name, Some(ReclaimPolicy::Delete));
+        self.record_policy(name, ReclaimPolicy::Delete);
+    }
+
+    pub(super) fn record_policy(&mut self, name: &str, policy: ReclaimPolicy) {
+        let recorded = &mut self.objects.csi.recorded_policies;
+        recorded.insert(name.to_owned(), policy);
+    }
+
+    pub(super) fn observe_csi(&self) -> CsiState {
+        let mut csi = self.objects.csi.clone();
+        csi.guest_policies.take_if(|_| self.reach_guest().is_err());
+        csi
     }
 
     pub(super) fn annotate_node(&mut self, change: &NodeAnnotation) -> Result<(), String> {

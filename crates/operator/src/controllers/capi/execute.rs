@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use guestcluster_api::labels::managers;
 use guestcluster_bridge::capi as names;
 use guestcluster_bridge::serve::{Action, Observed, Owner, Plan};
 use guestcluster_foreign::capk::{KubevirtCluster, KubevirtMachine};
 use guestcluster_foreign::core::SlimService;
 use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
 use guestcluster_shell::NamespacedName;
+use guestcluster_shell::apply::Writer;
 use guestcluster_shell::clock::{Instant, monotonic};
 use guestcluster_shell::error::{Class, Classify};
 use k8s_openapi::api::core::v1::Secret;
@@ -22,6 +24,7 @@ use super::observe::{machine_location, service_location};
 use super::state::ClusterState;
 use crate::error::Error;
 use crate::guest::api::{Connection, GuestApi};
+use crate::guest::patient;
 use crate::infra_api::Namespaced;
 
 impl Context {
@@ -34,7 +37,12 @@ impl Context {
         state: &mut ClusterState,
     ) -> Result<Vec<&'static str>, Error> {
         let (mut done, mut failed, mut failure) = (Vec::new(), BTreeSet::new(), None);
+        let started = monotonic();
         for action in &plan.actions {
+            if let Some(wait) = state.delay(action, started, monotonic()) {
+                self.queue.add_after(key.clone(), wait);
+                failed.insert(action.machine());
+            }
             if failed.contains(&action.machine()) {
                 continue;
             }
@@ -195,7 +203,10 @@ impl Context {
             Action::SetNodeProviderId { .. } | Action::SetDrain { .. } | Action::Evict { .. } => {
                 // These actions invalidate the cached probe.
                 state.guest = None;
-                self.execute_in_guest(key, action, state).await
+                let (started, write) = (monotonic(), self.execute_in_guest(key, action, state));
+                let result = self.leader.guard(write).await;
+                state.record_guest_write(started, monotonic());
+                result
             }
         }
     }
@@ -271,17 +282,10 @@ impl Context {
         state: &mut ClusterState,
     ) -> Result<(), Error> {
         let name = names::kubeconfig_secret(&key.name);
-        let secret = self
-            .stores
-            .secrets
-            .get(&NamespacedName::new(&key.namespace, &name));
-        let version = secret
-            .and_then(|secret| secret.resource_version())
-            .unwrap_or_default();
-        let client = self.guests.client(key, &name, &version).await?;
+        let client = self.guests.patient(key, &name).await?;
         let guest = GuestApi {
-            way: Connection::Client(client),
-            calls: &self.guest_calls,
+            way: Connection::Client(patient::yielding(client, self.queue.clone(), key.clone())),
+            calls: &Writer::new(managers::GUEST, patient::CALL_TIMEOUT),
         };
         match action {
             Action::SetNodeProviderId { node, uid, id } => {

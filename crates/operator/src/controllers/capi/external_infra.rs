@@ -235,7 +235,7 @@ impl Monitor {
         config.connect_timeout = Some(CONNECT_TIMEOUT);
         let namespace = credentials.namespace.clone();
         let namespace = namespace.unwrap_or_else(|| config.default_namespace.clone());
-        let client = Client::try_from(config);
+        let client = guestcluster_shell::client::connect(&config);
         let client = client.map_err(|error| self.connection_error(&error.to_string()))?;
         Ok((client, namespace))
     }

@@ -6,11 +6,13 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use guestcluster_bridge::capi::KUBECONFIG_KEY;
+use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::{NamespacedName, kubeconfig};
-use kube::Client;
+use kube::{Client, Config};
 
 use crate::error::Error;
-use crate::guest::client_cache::bounded_client;
+use crate::guest::client_cache::{bounded_client, limited_client};
+use crate::guest::patient::{self, ACTION_TIMEOUT, CALL_TIMEOUT};
 use crate::mutex::lock;
 use crate::secrets::SecretReader;
 
@@ -40,6 +42,24 @@ impl GuestClients {
         {
             return Ok(client.clone());
         }
+        let client = self.connect(cluster, secret, bounded_client).await?;
+        lock(&self.clients).insert(cluster.clone(), (version.to_owned(), client.clone()));
+        Ok(client)
+    }
+
+    /// Returns a new client, whose writes wait for the guest's webhooks.
+    pub async fn patient(&self, cluster: &NamespacedName, secret: &str) -> Result<Client, Error> {
+        let build = |config| limited_client(config, CALL_TIMEOUT);
+        let client = self.connect(cluster, secret, build).await?;
+        Ok(patient::client(client, Some(monotonic() + ACTION_TIMEOUT)))
+    }
+
+    async fn connect(
+        &self,
+        cluster: &NamespacedName,
+        secret: &str,
+        build: fn(Config) -> kube::Result<Client>,
+    ) -> Result<Client, Error> {
         let data = self.secrets.read(&cluster.namespace, secret).await?;
         let connection_error = |reason: String| Error::Connection {
             url: format!("the guest in Secret {secret}"),
@@ -50,17 +70,11 @@ impl GuestClients {
         let text = text.ok_or_else(|| {
             connection_error(format!("key {KUBECONFIG_KEY} is missing or not text"))
         })?;
-        let client = connect(text).await.map_err(connection_error)?;
-        lock(&self.clients).insert(cluster.clone(), (version.to_owned(), client.clone()));
-        Ok(client)
+        let config = kubeconfig::config(text).await.map_err(connection_error)?;
+        build(config).map_err(|error| connection_error(error.to_string()))
     }
 
     pub fn forget(&self, cluster: &NamespacedName) {
         lock(&self.clients).remove(cluster);
     }
-}
-
-async fn connect(text: &str) -> Result<Client, String> {
-    let config = kubeconfig::config(text).await?;
-    bounded_client(config).map_err(|error| error.to_string())
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
+use std::time::Duration;
 
 use guestcluster_bridge::serve::{Action, Guest};
 use guestcluster_planner::observed::Probe;
@@ -32,9 +33,36 @@ pub struct ClusterState {
     pub failed_writes: FailedWrites,
     /// Cached reads, by machine.
     pub lookups: BTreeMap<String, Lookups>,
+    /// When the last slow write to the guest ended.
+    slow_write: Option<Instant>,
 }
 
+/// A write to the guest that takes this long has met a webhook.
+const SLOW_WRITE: Duration = Duration::from_secs(5);
+
 impl ClusterState {
+    pub fn record_guest_write(&mut self, started: Instant, now: Instant) {
+        if now >= started + SLOW_WRITE {
+            self.slow_write = Some(now);
+        }
+    }
+
+    /// Returns how long an action must wait. A slow write ends its plan, whose probe is then old. The
+    /// guest's writes pause, so that the next plan gets to its other actions.
+    pub fn delay(&self, action: &Action, planned: Instant, now: Instant) -> Option<Duration> {
+        let ended = self.slow_write?;
+        if ended > planned {
+            return Some(Duration::ZERO);
+        }
+        let is_in_guest = matches!(
+            action,
+            Action::SetNodeProviderId { .. } | Action::SetDrain { .. } | Action::Evict { .. }
+        );
+        (ended + SLOW_WRITE)
+            .checked_duration_since(now)
+            .filter(|_| is_in_guest)
+    }
+
     /// Drops old eviction denials, and the rejections of machines that no longer exist.
     pub fn expire(&mut self, exists: impl Fn(&str) -> bool, now: Instant) {
         self.denied_evictions
@@ -78,5 +106,30 @@ mod tests {
         state.expire(|name| name == "kept", now + DENIAL_TTL);
         assert!(state.denied_evictions.keys().eq(["new"]));
         assert!(state.rejections.keys().eq(["", "kept"]));
+    }
+
+    #[test]
+    fn a_slow_write_ends_its_plan_and_lets_the_next_one_go_first() {
+        let (mut state, start) = (
+            ClusterState::default(),
+            guestcluster_shell::clock::monotonic(),
+        );
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let (node, uid) = (String::new(), String::new());
+        let (write, other) = (
+            Action::SetDrain {
+                node,
+                uid,
+                since: None,
+            },
+            Action::ForgetZones,
+        );
+        state.record_guest_write(at(0), at(1));
+        assert_eq!(state.delay(&write, at(0), at(1)), None);
+        state.record_guest_write(at(1), at(31));
+        assert_eq!(state.delay(&other, at(0), at(31)), Some(Duration::ZERO));
+        assert_eq!(state.delay(&other, at(32), at(32)), None);
+        assert!(state.delay(&write, at(32), at(32)).is_some());
+        assert_eq!(state.delay(&write, at(40), at(40)), None);
     }
 }

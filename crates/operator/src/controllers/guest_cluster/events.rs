@@ -88,6 +88,12 @@ fn action_event(
         Action::RemoveEtcdMember { machine, .. } => ("EtcdMemberRemoved", vm(machine)),
         Action::RecordDeparture { machine, .. } => ("MachineLeaves", vm(machine)),
         Action::RetainDisk { object, .. } => ("DiskRetained", related(Kind::Claim, &object.name)),
+        Action::Annotate {
+            object,
+            annotations,
+        } if annotations.contains_key(guestcluster_api::labels::RETAINED) => {
+            ("DiskRetained", related(object.kind, &object.name))
+        }
         Action::RecordPoolSizes(_) => ("PoolScaled", None),
         Action::RecordTakeBack(_) => ("TakenBack", None),
         Action::Restore(RestoreAction::Record(restore)) if restore.message.is_some() => {
@@ -203,6 +209,7 @@ fn severity(
         | ConditionType::StorageSpread
         | ConditionType::MtuVerified
         | ConditionType::NodesHealthy
+        | ConditionType::ControllersAvailable
         | ConditionType::InSync => match (was, &*after.status) {
             (_, "False") => Severity::Warning,
             ("False", "True") => Severity::Normal,

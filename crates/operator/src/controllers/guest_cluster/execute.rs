@@ -40,6 +40,7 @@ const ACTION_TIMEOUT: Duration = Duration::from_secs(90);
 /// After this long, the rest of a plan is left to the next reconcile, so that status is written and
 /// no action rests on an old probe.
 const PLAN_BUDGET: Duration = Duration::from_secs(20);
+const PAUSE_RETRY: Duration = Duration::from_secs(1);
 
 enum Step {
     Done,
@@ -60,14 +61,19 @@ impl Executor for Attempts<'_, '_> {
         monotonic() >= self.deadline
     }
 
-    /// Once the plan is late, writes that keep timing out yield to the others.
+    /// Once the plan is late, writes that keep timing out yield to the others. If the guest has used up
+    /// the time, nothing runs on the old probe.
     fn postpones(&mut self, action: &Action) -> bool {
         let (writes, id) = (&self.state.failed_writes, action.id());
         let yields = writes.retry_after_outage(&id).filter(|_| self.is_late());
-        self.retry_after(writes.backoff(&id, monotonic()).or(yields))
+        let paused = &self.state.timed_out;
+        let is_paused = paused.contains(action.kind()) || (self.is_late() && !paused.is_empty());
+        let pause = is_paused.then_some(PAUSE_RETRY);
+        self.retry_after(writes.backoff(&id, monotonic()).or(yields).or(pause))
     }
 
     async fn execute(&mut self, action: &Action) -> Outcome {
+        let started = monotonic();
         let result = self
             .context
             .execute_with_timeout(self.run, action, self.state)
@@ -87,6 +93,10 @@ impl Executor for Attempts<'_, '_> {
                 self.execution.name_conflict = true;
             }
             Err(error) => {
+                // A write that the guest held for long has already failed for that long.
+                if matches!(error, Error::Guest(_)) {
+                    self.state.failed_writes.record(&id, Some(&error), started);
+                }
                 self.state.failed_writes.record(&id, Some(&error), time);
                 // Otherwise the plan is stale, or the next write would fail the same way.
                 let continues = self.retry_after(self.state.failed_writes.backoff(&id, time))
@@ -119,6 +129,13 @@ impl Context {
         self.memories
             .addons
             .request(run.scope.key, run.plan.addons.clone().zip(target));
+        if state
+            .timed_out_until
+            .take_if(|at| *at <= monotonic())
+            .is_some()
+        {
+            state.timed_out.clear();
+        }
         let mut executor = Attempts {
             context: self,
             run,
@@ -225,10 +242,23 @@ async fn execute_action(
                 .await
         }
         Action::WriteUserData(request) => {
-            Box::pin(user_data::write_user_data(credentials, guests, request)).await
+            Box::pin(user_data::write_user_data(
+                credentials,
+                guest,
+                request,
+                state,
+            ))
+            .await
         }
         Action::IssueToken { machine, role } => {
-            Box::pin(user_data::issue_token(credentials, guests, machine, *role)).await
+            Box::pin(user_data::issue_token(
+                credentials,
+                guest,
+                machine,
+                *role,
+                state,
+            ))
+            .await
         }
         Action::ScrubUserData {
             machine,
@@ -251,7 +281,7 @@ async fn execute_action(
         Action::Restore(action) => {
             let restore = Restore {
                 credentials,
-                guests,
+                guest,
                 reporter,
                 stores: &context.stores,
             };

@@ -16,7 +16,9 @@ use guestcluster_shell::clock::monotonic;
 use super::context::Context;
 use super::scope::Scope;
 use super::state::ClusterState;
-use super::{drift, etcd, load_balancers, networks, node_files, restore, targets, volumes};
+use super::{
+    components, drift, etcd, load_balancers, networks, node_files, restore, targets, volumes,
+};
 
 impl Context {
     /// Observes a cluster, except for the hosts. Never fails: unreadable state is reported as unknown.
@@ -70,11 +72,11 @@ impl Context {
         let found = &mut state.diagnostics;
         let diagnosis = diagnostics::diagnose(api, guests, scope, &mut observed, found);
         Box::pin(diagnosis).await;
+        let components = components::observe(guests, scope, &observed, &mut state.components);
+        observed.components = Box::pin(components).await;
         let marks = super::autoscaler::read_marks(api, scope, &mut observed.autoscaler);
         Box::pin(marks).await;
-        let check = &mut state.volume_attachments;
-        observed.csi.mismatches =
-            volumes::attachments::check(guests, scope, &observed, check).await;
+        volumes::observe::in_guest(guests, scope, &mut observed, state).await;
         observed.snapshot_server =
             restore::observe::snapshot_server(api, scope, &mut observed).await;
         observed.consoles =

@@ -32,8 +32,12 @@ const NAME_CONFLICT_TTL: Duration = Duration::from_secs(30);
 pub struct ClusterState {
     /// The latest probe results.
     pub probes: Probes,
-    /// Kinds of guest writes that timed out in this reconcile.
+    /// Kinds of guest writes that pause, because one failed slowly.
     pub timed_out: BTreeSet<&'static str>,
+    /// When that pause ends.
+    pub(super) timed_out_until: Option<Instant>,
+    /// What keeps the guest's components from working.
+    pub(super) components: super::components::Watch,
     /// Background etcd maintenance.
     pub etcd_tasks: EtcdTasks,
     /// Name conflicts: the other owner, and the time of detection.
@@ -80,6 +84,8 @@ pub struct ClusterState {
     pub drift: BTreeMap<Managed, DriftCheck>,
     /// The latest check of the guest's VolumeAttachments.
     pub volume_attachments: AttachmentCheck,
+    /// The latest read of the guest's reclaim policies.
+    pub reclaim_policies: super::volumes::policies::PolicyCheck,
 }
 
 /// The latest comparison of VolumeAttachments with hotplugged volumes.

@@ -4,3 +4,4 @@ pub(super) mod attachments;
 pub(super) mod execute;
 mod guest_api;
 pub(super) mod observe;
+pub(super) mod policies;

@@ -1,5 +1,7 @@
 //! Finds a system component of the guest that does not start.
 
+use std::collections::BTreeSet;
+
 use guestcluster_api::quoted::quote;
 use guestcluster_planner::observed::Guest;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
@@ -74,22 +76,40 @@ impl GuestApi<'_> {
             }
         }
         if failure.is_none() && has_flannel && guest.nodes.values().any(|node| !node.ready) {
-            let events = warning_events::list(&client, self.calls, FLANNEL)
-                .await
-                .map_err(Error::Guest)?;
-            let rejected = events
-                .into_iter()
-                .find(|event| event.reason.as_deref() == Some("FailedCreate"));
-            failure = rejected
-                .and_then(|event| {
-                    Some(format!(
-                        "Guest DaemonSet {FLANNEL}: {}",
-                        quote(&event.message?)
-                    ))
-                })
-                .map(|cause| Failure::new(&cause, ""));
+            failure = self.creation_failure(&client, FLANNEL, FLANNEL).await?;
+        }
+        if failure.is_none() && (guest.kube_proxy).is_some_and(|pods| pods.updated < pods.desired) {
+            failure = self.creation_failure(&client, SYSTEM, "kube-proxy").await?;
         }
         Ok(failure)
+    }
+
+    /// Quotes why a DaemonSet cannot create its Pods.
+    async fn creation_failure(
+        &self,
+        client: &Client,
+        namespace: &str,
+        name: &str,
+    ) -> Result<Option<Failure>, Error> {
+        let events = warning_events::list(client, self.calls, namespace).await;
+        let rejected = events.map_err(Error::Guest)?.into_iter().find(|event| {
+            event.reason.as_deref() == Some("FailedCreate")
+                && event.involved_object.name.as_deref() == Some(name)
+        });
+        let message = rejected.and_then(|event| event.message);
+        Ok(message
+            .map(|text| Failure::new(&format!("Guest DaemonSet {name}: {}", quote(&text)), "")))
+    }
+
+    /// Returns the Nodes that have a mirror Pod of etcd, by the labels that kubeadm looks for.
+    pub(crate) async fn etcd_pods(&self) -> Result<BTreeSet<String>, Error> {
+        let api = Api::<Pod>::namespaced(self.client().await?, SYSTEM);
+        let params = ListParams::default().labels("component=etcd,tier=control-plane");
+        let params = params.limit(MAX_PODS);
+        let pods = (self.calls).with_timeout("list Pods".to_owned(), api.list_metadata(&params));
+        let pods = pods.await.map_err(Error::Guest)?.into_iter();
+        let nodes = pods.filter_map(|pod| Some(pod.name_any().strip_prefix("etcd-")?.to_owned()));
+        Ok(nodes.collect())
     }
 
     pub(super) async fn pod_failure(
@@ -194,7 +214,9 @@ mod tests {
                 .strip_prefix("/api/v1/namespaces/kube-flannel/")
             {
                 Some("pods") => list(json!([evicted, pod])),
-                Some("events") => list(json!([{ "reason": "FailedCreate", "message": "denied" }])),
+                Some("events") => list(
+                    json!([{ "reason": "FailedCreate", "message": "denied", "involvedObject": { "name": FLANNEL } }]),
+                ),
                 Some(_) => "no br_netfilter\n".to_owned(),
                 None => list(json!([])),
             };

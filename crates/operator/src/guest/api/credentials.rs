@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::GuestApi;
 use super::endpoint::{CLUSTER_INFO, parse};
+use super::finalizers::ensure_not_held;
 use crate::error::Error;
 
 /// Each Secret can have 256 KiB of annotations, and a response is limited to 4 MiB.
@@ -135,7 +136,9 @@ impl GuestApi<'_> {
             .await
         {
             Err(error) if !error.is_not_found() => return Err(Error::Guest(error)),
-            _ => {}
+            Err(_) => {}
+            Ok(deleted) => (deleted.left().iter())
+                .try_for_each(|map| ensure_not_held("ConfigMap", &map.metadata))?,
         }
         let annotations = json!({ labels::KEYS_RETIRED: keys.to_string() });
         self.patch_cluster_info(json!({ "metadata": { "annotations": annotations } }))

@@ -1,5 +1,8 @@
 //! Cordons, drains and deletes guest Nodes.
 
+mod budgets;
+mod check;
+
 use std::collections::BTreeMap;
 
 use guestcluster_api::labels;
@@ -10,8 +13,7 @@ use guestcluster_shell::error::{Class, Classify, Error as CallError};
 use http::Request;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use kube::api::{DeleteParams, ListParams, Preconditions};
-use kube::core::PartialObjectMeta;
+use kube::api::{DeleteParams, ListParams, ObjectMeta, Preconditions};
 use kube::{Api, Client, Resource, ResourceExt};
 use serde_json::{Value, json};
 
@@ -19,9 +21,10 @@ use super::GuestApi;
 use super::list::Lister;
 use super::nodes::NodeFilter;
 use super::returning_pods;
-use super::slim::SlimNode;
+use super::slim::{SlimNode, guest_node};
 use crate::error::Error;
 use crate::json_pointer;
+pub use check::DrainPreview;
 
 /// Terminated Pods need no eviction.
 const ACTIVE_PODS: &str = "status.phase!=Succeeded,status.phase!=Failed";
@@ -48,17 +51,20 @@ impl GuestApi<'_> {
             .iter()
             .filter(|(name, node)| filter.has_machine(name, node))
             .filter_map(|(name, n)| Some((name, n.drained_since?)));
+        let mut budgets = None;
         for (name, since) in drained {
-            let selector = format!("spec.nodeName={name},{ACTIVE_PODS}");
-            let params = ListParams::default().fields(&selector).limit(PAGE_SIZE);
+            let params = on_node(name);
             let cutoff = after(since, CLOCK_SKEW);
             let fetch = |params| async move {
                 let page = api.list_metadata(&params).await?;
-                let evictable = page.items.iter().filter(|pod| is_evictable(pod, cutoff));
-                let pods = evictable.map(|pod| {
+                let pods = page.items.into_iter().map(|pod| pod.metadata);
+                let pods = pods.filter(|pod| is_evictable(pod, cutoff)).map(|pod| {
                     (
-                        guest_pod(pod),
-                        returning_pods::may_be_one(&pod.metadata, since),
+                        guest_pod(&pod),
+                        returning_pods::may_be_one(&pod, since),
+                        controller(&pod)
+                            .is_none()
+                            .then(|| pod.labels.unwrap_or_default()),
                     )
                 });
                 Ok((pods.collect(), page.metadata))
@@ -66,12 +72,26 @@ impl GuestApi<'_> {
             let call = format!("list Pods on {name}");
             let mut pods = lister.list_all(&call, params.clone(), fetch).await?;
             // Specs are large, and seldom needed.
-            if pods.iter().any(|(_, is_new)| *is_new) {
+            if pods.iter().any(|(_, is_new, _)| *is_new) {
                 let fetch = |params| returning_pods::page(client, params);
                 let returning = lister.list_all(&call, params, fetch).await?;
-                pods.retain(|(pod, is_new)| !(*is_new && returning.contains(&pod.uid)));
+                pods.retain(|(pod, is_new, _)| !(*is_new && returning.contains(&pod.uid)));
             }
-            found.insert(name.clone(), pods.into_iter().map(|(pod, _)| pod).collect());
+            if budgets.is_none() && pods.iter().any(|(.., labels)| labels.is_some()) {
+                budgets = Some(self.budgets(client).await?);
+            }
+            let goes_last = !check::has_substitute(name, nodes);
+            let pods = pods.into_iter().map(|(pod, _, labels)| {
+                let mut budgets = budgets.iter().flatten();
+                let standalone = labels
+                    .is_some_and(|labels| !budgets.any(|own| own.covers(&pod.namespace, &labels)));
+                GuestPod {
+                    standalone,
+                    goes_last,
+                    ..pod
+                }
+            });
+            found.insert(name.clone(), pods.collect());
         }
         Ok(found)
     }
@@ -93,9 +113,13 @@ impl GuestApi<'_> {
 
     /// Evicts a Pod, returning the reason if denied. A deleted or replaced Pod counts as evicted.
     pub async fn evict(&self, pod: &GuestPod) -> Result<Option<String>, Error> {
+        self.post_eviction(pod, "").await
+    }
+
+    async fn post_eviction(&self, pod: &GuestPod, query: &str) -> Result<Option<String>, Error> {
         let client = self.client().await?;
         let path = format!(
-            "/api/v1/namespaces/{}/pods/{}/eviction",
+            "/api/v1/namespaces/{}/pods/{}/eviction{query}",
             pod.namespace, pod.name
         );
         let request = Request::post(path)
@@ -150,7 +174,7 @@ async fn delete_daemon_set_pods(client: &Client, node: &str) -> kube::Result<()>
     let pods = Api::<Pod>::all(client.clone());
     let pods = pods.list_metadata(&params).await?;
     let mut outcome = Ok(());
-    for pod in pods.iter().filter(|pod| is_of_daemon_set(pod)) {
+    for pod in pods.iter().filter(|pod| is_of_daemon_set(&pod.metadata)) {
         let api = Api::<Pod>::namespaced(client.clone(), &pod.namespace().unwrap_or_default());
         let params = with_uid(pod.uid()).grace_period(0);
         outcome = outcome.and(api.delete(&pod.name_any(), &params).await.map(drop));
@@ -176,25 +200,41 @@ fn eviction(pod: &GuestPod) -> Value {
     })
 }
 
-fn is_of_daemon_set(pod: &PartialObjectMeta<Pod>) -> bool {
-    let mut owners = pod.owner_references().iter();
-    owners.any(|owner| owner.controller == Some(true) && owner.kind == "DaemonSet")
+fn on_node(name: &str) -> ListParams {
+    let selector = format!("spec.nodeName={name},{ACTIVE_PODS}");
+    ListParams::default().fields(&selector).limit(PAGE_SIZE)
 }
 
-fn is_evictable(pod: &PartialObjectMeta<Pod>, cutoff: Timestamp) -> bool {
-    let created = pod.creation_timestamp();
-    let is_late = created.is_some_and(|created| created.0 > cutoff);
-    !is_late && !is_of_daemon_set(pod) && !pod.annotations().contains_key(MIRROR_POD_ANNOTATION)
+/// Returns the kind of the Pod's controller.
+fn controller(pod: &ObjectMeta) -> Option<&str> {
+    let mut owners = pod.owner_references.iter().flatten();
+    Some(&owners.find(|owner| owner.controller == Some(true))?.kind)
 }
 
-fn guest_pod(pod: &PartialObjectMeta<Pod>) -> GuestPod {
+fn is_of_daemon_set(pod: &ObjectMeta) -> bool {
+    controller(pod) == Some("DaemonSet")
+}
+
+fn is_evictable(pod: &ObjectMeta, cutoff: Timestamp) -> bool {
+    let is_late = pod
+        .creation_timestamp
+        .iter()
+        .any(|created| created.0 > cutoff);
+    let is_mirror = pod
+        .annotations
+        .iter()
+        .any(|all| all.contains_key(MIRROR_POD_ANNOTATION));
+    !is_late && !is_of_daemon_set(pod) && !is_mirror
+}
+
+fn guest_pod(pod: &ObjectMeta) -> GuestPod {
     GuestPod {
-        namespace: pod.namespace().unwrap_or_default(),
-        name: pod.name_any(),
-        uid: pod.uid().unwrap_or_default(),
-        deleting: pod.meta().deletion_timestamp.is_some(),
-        refused: None,
+        namespace: pod.namespace.clone().unwrap_or_default(),
+        name: pod.name.clone().unwrap_or_default(),
+        uid: pod.uid.clone().unwrap_or_default(),
+        deleting: pod.deletion_timestamp.is_some(),
         due: true,
+        ..GuestPod::default()
     }
 }
 
@@ -215,115 +255,40 @@ fn denial_message(status: &kube::core::Status) -> String {
     }
 }
 
+/// A cordon that was there before the drain is still there after it.
 fn drain_patch(node: &SlimNode, uid: &str, since: Option<Timestamp>) -> Value {
-    let annotation = json_pointer::annotation(labels::NODE_DRAIN);
+    let has = |key| node.annotations().contains_key(key);
+    let add = |key, value: &str| json!({ "op": "add", "path": json_pointer::annotation(key), "value": value });
+    let remove =
+        |key| has(key).then(|| json!({ "op": "remove", "path": json_pointer::annotation(key) }));
+    let cordon =
+        |value: bool| json!({ "op": "add", "path": "/spec/unschedulable", "value": value });
+    let is_cordoned = guest_node(node.clone()).unschedulable;
     let mut ops = vec![json!({ "op": "test", "path": "/metadata/uid", "value": uid })];
-    let marked = node.annotations().contains_key(labels::NODE_DRAIN);
     if let Some(since) = since {
         if node.meta().annotations.is_none() {
             ops.push(json!({ "op": "add", "path": "/metadata/annotations", "value": {} }));
         }
         // Keep the start time of an ongoing drain.
-        if !marked {
-            let value = since.to_string();
-            ops.push(json!({ "op": "add", "path": annotation, "value": value }));
+        if !has(labels::NODE_DRAIN) {
+            ops.push(add(labels::NODE_DRAIN, &since.to_string()));
+            ops.extend(is_cordoned.then(|| add(labels::NODE_WAS_CORDONED, "true")));
         }
-        ops.push(json!({ "op": "add", "path": "/spec/unschedulable", "value": true }));
-    } else {
-        if marked {
-            ops.push(json!({ "op": "remove", "path": annotation }));
+        if !is_cordoned {
+            ops.extend(remove(labels::NODE_WAS_CORDONED));
         }
-        ops.push(json!({ "op": "add", "path": "/spec/unschedulable", "value": false }));
+        ops.push(cordon(true));
+    } else if has(labels::NODE_DRAIN) {
+        let marks = [
+            labels::NODE_DRAIN,
+            labels::NODE_WAS_CORDONED,
+            labels::NODE_DETACH,
+        ];
+        ops.extend(marks.into_iter().filter_map(remove));
+        ops.extend((!has(labels::NODE_WAS_CORDONED)).then(|| cordon(false)));
     }
     Value::Array(ops)
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn pod(value: &Value) -> PartialObjectMeta<Pod> {
-        serde_json::from_value(json!({ "metadata": value })).unwrap()
-    }
-
-    #[test]
-    fn skips_daemon_set_and_mirror_pods() {
-        let owned = |kind: &str| {
-            let owner = json!({
-                "apiVersion": "apps/v1", "kind": kind, "name": "o", "uid": "u", "controller": true,
-            });
-            pod(&json!({ "name": "p", "ownerReferences": [owner] }))
-        };
-        let now = Timestamp::UNIX_EPOCH;
-        assert!(is_evictable(&owned("ReplicaSet"), now));
-        assert!(!is_evictable(&owned("DaemonSet"), now));
-        let mirror = json!({ "name": "p", "annotations": { MIRROR_POD_ANNOTATION: "hash" } });
-        assert!(!is_evictable(&pod(&mirror), now));
-    }
-
-    #[test]
-    fn skips_pods_created_after_cordon() {
-        let tolerant = pod(&json!({ "name": "p", "creationTimestamp": "2026-12-01T00:01:00Z" }));
-        let at = |time: &str| time.parse::<Timestamp>().unwrap();
-        assert!(is_evictable(&tolerant, at("2026-12-01T00:01:00Z")));
-        assert!(!is_evictable(&tolerant, at("2026-12-01T00:00:59Z")));
-    }
-
-    #[test]
-    fn distinguishes_denials_from_server_errors() {
-        // Two PDBs, a webhook denial, an exhausted PDB; then server errors.
-        assert!(is_denial(500) && is_denial(403) && is_denial(429));
-        assert!(!is_denial(503) && !is_denial(504) && !is_denial(401));
-    }
-
-    #[test]
-    fn eviction_has_uid_precondition() {
-        let pod = GuestPod {
-            namespace: "default".to_owned(),
-            name: "web-0".to_owned(),
-            uid: "u".to_owned(),
-            ..GuestPod::default()
-        };
-        let body = eviction(&pod);
-        let parsed: k8s_openapi::api::policy::v1::Eviction = serde_json::from_value(body).unwrap();
-        let preconditions = parsed.delete_options.unwrap().preconditions.unwrap();
-        assert_eq!(preconditions.uid.as_deref(), Some("u"));
-    }
-
-    #[test]
-    fn denial_names_the_pdb() {
-        let status: kube::core::Status = serde_json::from_value(json!({
-            "status": "Failure", "code": 429, "reason": "TooManyRequests",
-            "message": "Cannot evict pod as it would violate the pod's disruption budget.",
-            "details": { "causes": [{
-                "reason": "DisruptionBudget",
-                "message": "The disruption budget web needs 2 healthy pods and has 2 currently",
-            }]},
-        }))
-        .unwrap();
-        assert_eq!(
-            denial_message(&status),
-            "The disruption budget web needs 2 healthy pods and has 2 currently"
-        );
-    }
-
-    #[test]
-    fn drain_patch_is_idempotent_and_reversible() {
-        let node = |annotations: Value| -> SlimNode {
-            let metadata = json!({ "name": "n", "uid": "u", "annotations": annotations });
-            serde_json::from_value(json!({ "metadata": metadata })).unwrap()
-        };
-        let since = "2026-12-01T00:00:00Z".parse().ok();
-        let fresh = drain_patch(&node(json!({})), "u", since);
-        assert_eq!(fresh[1]["value"], "2026-12-01T00:00:00Z");
-        assert_eq!(fresh[2]["value"], true);
-        let marked = node(json!({ labels::NODE_DRAIN: "2026-11-01T00:00:00Z" }));
-        let again = drain_patch(&marked, "u", since);
-        assert_eq!(again.as_array().map(Vec::len), Some(2), "{again}");
-        let end = drain_patch(&marked, "u", None);
-        assert_eq!(
-            (&end[1]["op"], &end[2]["value"]),
-            (&json!("remove"), &json!(false))
-        );
-    }
-}
+mod tests;

@@ -2,20 +2,30 @@
 //!
 //! Their age alone does not tell: a Pod that was scheduled just before the cordon must be evicted.
 
-use k8s_openapi::api::core::v1::{Pod, Toleration};
+use guestcluster_api::spec::Taint;
+use k8s_openapi::api::core::v1::{Pod, PodCondition, Toleration};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ListMeta, ListParams, ObjectMeta};
 use kube::{Api, Client, Resource, ResourceExt};
 use serde::Deserialize;
 
-const CORDON_TAINT: &str = "node.kubernetes.io/unschedulable";
+pub(super) const CORDON_TAINT: &str = "node.kubernetes.io/unschedulable";
 
 #[derive(Resource, Deserialize, Clone, Debug)]
 #[resource(inherit = Pod)]
-struct SlimPod {
+pub(super) struct SlimPod {
     metadata: ObjectMeta,
     #[serde(default)]
     spec: SlimPodSpec,
+    #[serde(default)]
+    pub(super) status: SlimPodStatus,
+}
+
+#[derive(Deserialize, Clone, Debug, Default)]
+#[serde(default)]
+pub(super) struct SlimPodStatus {
+    pub(super) phase: String,
+    pub(super) conditions: Vec<PodCondition>,
 }
 
 #[derive(Deserialize, Clone, Debug, Default)]
@@ -40,21 +50,35 @@ pub(super) async fn page(
     params: ListParams,
 ) -> kube::Result<(Vec<String>, ListMeta)> {
     let page = Api::<SlimPod>::all(client.clone()).list(&params).await?;
-    let evades =
-        |pod: &&SlimPod| pod.spec.tolerations.iter().any(tolerates_cordon) || names_its_node(pod);
     let uids = page
         .items
         .iter()
-        .filter(evades)
+        .filter(|pod| pod.evades_cordon())
         .filter_map(ResourceExt::uid);
     Ok((uids.collect(), page.metadata))
 }
 
-fn tolerates_cordon(toleration: &Toleration) -> bool {
-    let is_unset_or = |field: Option<&str>, value| ["", value].contains(&field.unwrap_or_default());
-    is_unset_or(toleration.key.as_deref(), CORDON_TAINT)
-        && is_unset_or(toleration.effect.as_deref(), "NoSchedule")
-        && is_unset_or(toleration.value.as_deref(), "")
+impl SlimPod {
+    pub(super) fn evades_cordon(&self) -> bool {
+        let cordon = Taint {
+            key: CORDON_TAINT.to_owned(),
+            value: None,
+            effect: "NoSchedule".to_owned(),
+        };
+        self.tolerates(&cordon) || names_its_node(self)
+    }
+
+    pub(super) fn tolerates(&self, taint: &Taint) -> bool {
+        let is =
+            |field: Option<&str>, values: [&str; 2]| values.contains(&field.unwrap_or_default());
+        let value = taint.value.as_deref().unwrap_or_default();
+        self.spec.tolerations.iter().any(|own| {
+            is(own.key.as_deref(), ["", &taint.key])
+                && is(own.effect.as_deref(), ["", &taint.effect])
+                && (!is(own.operator.as_deref(), ["", "Equal"])
+                    || own.value.as_deref().unwrap_or_default() == value)
+        })
+    }
 }
 
 /// A scheduler's binding leaves `spec.nodeName` without a field manager.

@@ -112,6 +112,7 @@ pub(super) fn guest_node(node: SlimNode) -> GuestNode {
             .and_then(|time| time.parse().ok()),
         full_taints: node.spec.taints.iter().map(full_taint).collect(),
         drained_since: drain.and_then(|time| time.parse().ok()),
+        drain_blocker: None,
         unschedulable: node.spec.unschedulable,
         provider_id: node.spec.provider_id,
         uid: node.metadata.uid.unwrap_or_default(),
@@ -171,7 +172,9 @@ pub(super) fn own_token(
             .parse()
             .ok()
     };
-    (ours || known.contains(&id)).then(|| (id.clone(), expires()))
+    // The API server rejects a token that a finalizer keeps.
+    let is_valid = token.metadata.deletion_timestamp.is_none();
+    (is_valid && (ours || known.contains(&id))).then(|| (id.clone(), expires()))
 }
 
 /// Builds a JSON patch for labels and the taint. Taints are a shared list, so all of it is tested.

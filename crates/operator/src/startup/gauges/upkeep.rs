@@ -59,7 +59,8 @@ fn of_guest(sink: &mut Sink<'_>, guest: &GuestCluster, class: Option<&GuestClust
         );
     }
     for machine in draining(guest) {
-        let help = "1 while a machine is being removed or evicted; otherwise absent";
+        let help =
+            "1 while a machine is being removed or evicted, or is to restart; otherwise absent";
         sink.gauge(
             "machine_draining",
             help,
@@ -94,7 +95,11 @@ mod tests {
             "status": {
                 "initialised": true,
                 "nodeImageTime": "1970-01-01T00:01:00Z",
-                "conditions": [{ "type": "UpToDate", "status": "False", "lastTransitionTime": "2026-01-01T00:00:00Z" }],
+                "conditions": [
+                    { "type": "UpToDate", "status": "False", "lastTransitionTime": "2026-01-01T00:00:00Z" },
+                    { "type": "Stalled", "status": "False", "reason": "DrainBlocked", "lastTransitionTime": "2026-01-01T00:00:00Z" },
+                    { "type": "ControllersAvailable", "status": "False", "lastTransitionTime": "2026-01-01T00:00:00Z" },
+                ],
                 "controlPlane": { "machines": [{ "name": "a-cp-4", "phase": "Ready", "version": "v1.36.3", "leaving": "Outdated" }] },
             },
         })).unwrap();
@@ -106,6 +111,8 @@ mod tests {
             series,
             [
                 r#"t_cluster_concern{namespace="n",name="a",concern="ImageOld"} 1.0"#,
+                r#"t_cluster_concern{namespace="n",name="a",concern="DrainBlocked"} 1.0"#,
+                r#"t_cluster_concern{namespace="n",name="a",concern="ControllersUnavailable"} 1.0"#,
                 r#"t_machine_draining{namespace="n",cluster="a",machine="a-cp-4"} 1.0"#,
                 r#"t_node_image_baked_seconds{namespace="n",name="a"} 60.0"#,
                 r#"t_rollout_progress{namespace="n",name="a"} 4.0"#,

@@ -51,11 +51,12 @@ impl Owners {
         live: &Value,
     ) -> Result<Option<&str>, String> {
         if !self.scopes.contains_key(&id.namespace) {
+            let complete = self.dependents.clone();
+            let result = self.read(client, &id.namespace).await;
             // A failed read leaves chains that a later one would take for complete.
-            let result = match self.scopes.values().find(|result| result.is_err()) {
-                Some(error) => error.clone(),
-                None => self.read(client, &id.namespace).await,
-            };
+            if result.is_err() {
+                self.dependents = complete;
+            }
             self.scopes.insert(id.namespace.clone(), result);
         }
         self.scopes[&id.namespace].clone()?;

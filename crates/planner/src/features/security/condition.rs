@@ -18,7 +18,17 @@ pub(crate) fn enforced(facts: &Facts<'_>) -> Verdict {
             "NetworkPolicies are left to the guest's own CNI",
         );
     }
+    let mut addons = facts.status.addons.iter();
+    let engine = addons.find(|addon| addon.name == "builtin.network-policies");
     if !facts.desired.security.network_policies {
+        // Status lists an add-on until its objects are gone.
+        if engine.is_some() {
+            return unknown(
+                Reason::AddonProgressing,
+                "kube-network-policies is turned off, but may enforce until it is removed: see the \
+                 AddonsReady condition",
+            );
+        }
         let advice = "The guest has NetworkPolicies, and flannel enforces none: set \
                       spec.security.networkPolicies, unless you run a policy engine of your own";
         return match facts.observed.security.has_policies {
@@ -30,11 +40,6 @@ pub(crate) fn enforced(facts: &Facts<'_>) -> Verdict {
             None => pending(),
         };
     }
-    let engine = facts
-        .status
-        .addons
-        .iter()
-        .find(|addon| addon.name == "builtin.network-policies");
     let Some(engine) = facts.observed.guest.known().and(engine) else {
         return pending();
     };

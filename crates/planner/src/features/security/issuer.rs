@@ -4,9 +4,18 @@ use guestcluster_api::{Reason, labels};
 
 use crate::facts::Context;
 use crate::lifecycle::{Flow, PlanBuilder};
-use crate::manifests::security::issuer::{config_map, current_since};
+use crate::manifests::security::issuer::{config_map, current_since, with_owner};
 use crate::model::action::Action;
 use crate::model::security::SecurityAction;
+
+/// Owns the ConfigMap of a guest that was taken back, also in the modes that publish no keys.
+/// Otherwise verifiers would go on trusting a deleted guest.
+pub(crate) fn set_owner(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    if let Some(object) = with_owner(context.desired, context.observed) {
+        plan.push(Action::Security(SecurityAction::PublishIssuer(object)));
+    }
+    Flow::Next
+}
 
 pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     let (desired, observed) = (context.desired, context.observed);
@@ -26,6 +35,7 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         );
         plan.block_on_user(Reason::NameTaken, message);
     } else if current_since(desired, observed).is_none()
+        && with_owner(desired, observed).is_none()
         && let Some(object) = config_map(desired, observed, context.now)
     {
         plan.push(Action::Security(SecurityAction::PublishIssuer(object)));

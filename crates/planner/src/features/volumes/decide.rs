@@ -4,11 +4,17 @@ use guestcluster_api::labels::{self, secret_purpose};
 use guestcluster_api::names;
 
 use crate::facts::{Context, sidecar};
-use crate::lifecycle::deletion::volumes::{delete_controller, mark_retained};
+use crate::lifecycle::deletion::volumes::{delete_controller, ensure_recorded, mark_retained};
 use crate::lifecycle::{Flow, PlanBuilder};
 use crate::manifests::csi::controller;
 use crate::model::action::{Action, Kind, NodeAnnotation};
 use crate::model::volumes::needs_driver;
+
+/// Keeps the recorded reclaim policies up to date.
+pub(crate) fn record_policies(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    ensure_recorded(context, plan);
+    Flow::Next
+}
 
 /// Never blocks the plan: problems appear only in the VolumesReady condition.
 pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
@@ -26,7 +32,7 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     if !context.initialised || observed.taken.contains_key(&name) {
         return Flow::Next;
     }
-    mark_retained(context, plan, false);
+    mark_retained(context, plan);
     if let Some((metadata, previous)) = sidecar::due_kubeconfig(context, &name, secret_purpose::CSI)
     {
         plan.push(Action::IssueCsiKubeconfig(metadata, previous));

@@ -25,28 +25,29 @@ fn deletions(steps: &[Step]) -> impl Iterator<Item = &Step> {
 
 /// Names the existing data disks of the machines that are deleted.
 pub(super) fn data_disks(change: &Change<'_>, steps: &[Step]) -> Vec<String> {
-    let of_machine = |step: &Step| -> Vec<String> {
-        let observed = change
-            .observed
-            .into_iter()
-            .flat_map(|observed| &observed.disks);
-        let own = observed.filter(|(_, disk)| disk.meta.machine.as_ref() == Some(&step.machine));
-        let mut own: Vec<_> = own.map(|(name, _)| name.clone()).collect();
-        if own.is_empty() {
-            let pool = change.current.and_then(|current| current.pool(&step.pool));
-            let disks = pool.into_iter().flat_map(|pool| &pool.machine.data_disks);
-            return disks
-                .map(|disk| names::data_disk(&step.machine, &disk.name))
-                .collect();
-        }
-        own.retain(|name| name.starts_with(&names::data_disk(&step.machine, "")));
-        own
-    };
     let exists = |step: &&Step| recorded(change.status).any(|m| m.name == step.machine);
     deletions(steps)
         .filter(exists)
-        .flat_map(of_machine)
+        .flat_map(|step| data_disks_of(change, &step.pool, &step.machine))
         .collect()
+}
+
+pub(super) fn data_disks_of(change: &Change<'_>, pool: &str, machine: &str) -> Vec<String> {
+    let observed = change
+        .observed
+        .into_iter()
+        .flat_map(|observed| &observed.disks);
+    let own = observed.filter(|(_, disk)| disk.meta.machine.as_deref() == Some(machine));
+    let mut own: Vec<_> = own.map(|(name, _)| name.clone()).collect();
+    if own.is_empty() {
+        let pool = change.current.and_then(|current| current.pool(pool));
+        let disks = pool.into_iter().flat_map(|pool| &pool.machine.data_disks);
+        return disks
+            .map(|disk| names::data_disk(machine, &disk.name))
+            .collect();
+    }
+    own.retain(|name| name.starts_with(&names::data_disk(machine, "")));
+    own
 }
 
 /// In the steps, a new machine is ready at once. The operator does not wait for it while the

@@ -1,4 +1,7 @@
 //! Deletes the CSI controller and a guest's volumes.
+//!
+//! A volume or snapshot is deleted only if `Delete` is recorded on it, because the guest may no longer
+//! answer by then.
 
 use guestcluster_api::spec::DiskPolicy;
 use guestcluster_api::{labels, names};
@@ -9,7 +12,7 @@ use crate::lifecycle::PlanBuilder;
 use crate::model::action::{Action, Kind, VersionedRef};
 use crate::model::desired::Desired;
 use crate::model::observed::{Meta, Observed};
-use crate::model::volumes::snapshots;
+use crate::model::volumes::{ReclaimPolicy, snapshots};
 
 pub(crate) fn delete_controller(context: &Context<'_>, plan: &mut PlanBuilder, reason: &str) {
     let name = names::csi_controller(&context.desired.identity.name);
@@ -18,9 +21,38 @@ pub(crate) fn delete_controller(context: &Context<'_>, plan: &mut PlanBuilder, r
     }
 }
 
+/// Copies the guest's reclaim policies to its volumes and snapshots. Returns whether all are there.
+pub(crate) fn ensure_recorded(context: &Context<'_>, plan: &mut PlanBuilder) -> bool {
+    let (desired, observed) = (context.desired, context.observed);
+    let (csi, planned) = (&observed.csi, plan.inner.actions.len());
+    let Some(policies) = &csi.guest_policies else {
+        return true;
+    };
+    let is_stopping = desired.hibernated || desired.identity.deleting;
+    for (kind, name, meta) in volumes(observed) {
+        if !has_policy(observed, kind, name)
+            || meta.deleting
+            || is_left_over(desired, observed, meta)
+        {
+            continue;
+        }
+        let recorded = csi.recorded_policies.get(name).copied();
+        // A record outlasts its PV, which a user or a restore may remove. A new volume precedes its PV.
+        let unclaimed = is_stopping.then_some(ReclaimPolicy::Delete);
+        let policy = policies.get(name).copied().or(recorded).or(unclaimed);
+        if let Some(policy) = policy.filter(|policy| Some(*policy) != recorded) {
+            plan.push(Action::Annotate {
+                object: VersionedRef::new(kind, name, meta),
+                annotations: [(labels::RECLAIM_POLICY, policy.as_str().to_owned())].into(),
+            });
+        }
+    }
+    plan.inner.actions.len() == planned
+}
+
 /// Deletes the volumes of a deleted guest. Returns whether they and the controller are gone.
 pub(crate) fn ensure_deleted(context: &Context<'_>, plan: &mut PlanBuilder, reason: &str) -> bool {
-    mark_retained(context, plan, context.desired.disks == DiskPolicy::Retain);
+    mark_retained(context, plan);
     for (kind, name, meta) in volumes_to_delete(context.desired, context.observed) {
         // PVCs are garbage-collected with their DataVolume.
         if kind != Kind::Claim {
@@ -43,13 +75,14 @@ pub(crate) fn remaining_objects(desired: &Desired, observed: &Observed) -> Vec<S
         .collect()
 }
 
-/// Marks the volumes of an earlier guest, or `all`. After a restore of the namespace, their age no
-/// longer identifies them.
-pub(crate) fn mark_retained(context: &Context<'_>, plan: &mut PlanBuilder, all: bool) {
+/// Marks the volumes of an earlier guest, and those that a deletion keeps. After a restore of the
+/// namespace, their age no longer identifies them.
+pub(crate) fn mark_retained(context: &Context<'_>, plan: &mut PlanBuilder) {
     let (desired, observed) = (context.desired, context.observed);
     for (kind, name, meta) in volumes(observed) {
         let can_mark = kind != Kind::Claim && !meta.retained && !meta.deleting;
-        if can_mark && (all || predates_guest(desired, observed, meta)) {
+        let stays = desired.identity.deleting && outlives_guest(desired, observed, kind, name);
+        if can_mark && (stays || predates_guest(desired, observed, meta)) {
             plan.push(Action::Annotate {
                 object: VersionedRef::new(kind, name, meta),
                 annotations: [(labels::RETAINED, "true".to_owned())].into(),
@@ -72,12 +105,26 @@ fn volumes_to_delete<'a>(
     desired: &Desired,
     observed: &'a Observed,
 ) -> Vec<(Kind, &'a String, &'a Meta)> {
-    if desired.disks == DiskPolicy::Retain {
-        return Vec::new();
-    }
     let mut all = volumes(observed);
-    all.retain(|(_, _, meta)| !meta.retained && !predates_guest(desired, observed, meta));
+    all.retain(|(kind, name, meta)| {
+        !outlives_guest(desired, observed, *kind, name) && !is_left_over(desired, observed, meta)
+    });
     all
+}
+
+fn outlives_guest(desired: &Desired, observed: &Observed, kind: Kind, name: &str) -> bool {
+    desired.disks == DiskPolicy::Retain
+        || (has_policy(observed, kind, name) && !observed.csi.is_reclaimable(name))
+}
+
+/// A PVC follows its DataVolume, and a copy belongs to its restore.
+fn has_policy(observed: &Observed, kind: Kind, name: &str) -> bool {
+    kind != Kind::Claim && !observed.csi.copies.contains_key(name)
+}
+
+/// Returns whether a deleted guest has left the volume.
+fn is_left_over(desired: &Desired, observed: &Observed, volume: &Meta) -> bool {
+    volume.retained || predates_guest(desired, observed, volume)
 }
 
 /// While there is a predecessor, all volumes belong to it.

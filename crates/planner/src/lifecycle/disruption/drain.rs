@@ -1,15 +1,16 @@
 //! Drains a guest Node before its machine stops.
 
 use guestcluster_api::{Reason, labels};
-use k8s_openapi::jiff::SignedDuration;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::{Wait, load_balancers};
 use crate::facts::machines::MachineView;
 use crate::facts::{Context, drain_timeout, eviction};
 use crate::lifecycle::PlanBuilder;
 use crate::model::action::{Action, NodeAnnotation};
+use crate::model::autoscaling;
 use crate::model::disruption::{DisruptionReason, DrainStep, drain_step};
-use crate::model::observed::GuestNode;
+use crate::model::observed::{GuestNode, GuestPod};
 use crate::model::time::after;
 
 /// A failed kubelet may never terminate its Pods, and restoring capacity matters more than a
@@ -17,6 +18,8 @@ use crate::model::time::after;
 const REMEDIATION_DRAIN_TIMEOUT: SignedDuration = SignedDuration::from_secs(5);
 /// A broken driver, or a DaemonSet's volume, must not block a drain. Deleting a VM frees its volumes too.
 const DETACH_TIMEOUT: SignedDuration = SignedDuration::from_mins(3);
+/// The volume of a Pod that stays on its Node never detaches.
+const PARTIAL_DETACH_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
 
 /// Cordons the Node and evicts its Pods, until none is left or the drain times out.
 pub(super) fn step(
@@ -39,22 +42,24 @@ pub(super) fn step(
     } else {
         drain_timeout(context.desired, context.previous, &machine.pool)
     };
-    let pods = guest.pods.get(&machine.name).map(Vec::as_slice);
+    if let Some(cause) = blocker(context, machine).filter(|_| !reason.is_remediation()) {
+        return Err(Wait::For(report_blocked(context, plan, machine, cause)));
+    }
+    let pods = guest.pods.get(&machine.name);
+    let keeps_pods = reason.is_temporary() && pods.into_iter().flatten().any(|pod| pod.standalone);
+    let pods = pods.map(|pods| to_evict(pods, reason, may_strand(context, timeout)));
+    let terminating = pods.iter().flatten().find(|pod| pod.deleting);
     let has_local_traffic = load_balancers::has_local_traffic(machine);
-    match drain_step(node, pods, timeout, context.now) {
+    match drain_step(node, pods.as_deref(), timeout, context.now) {
         DrainStep::NodeNotReady => Ok(()),
-        DrainStep::Done => wait_for_detach(context, plan, machine, node, timeout),
+        DrainStep::Done => wait_for_detach(context, plan, machine, node, timeout, keeps_pods),
         DrainStep::Cordon => {
             load_balancers::wait_for_kube_proxy(context, machine)?;
             // After the cordon, a wait would use up the Pods' time to stop.
             if has_local_traffic && timeout.is_some() && !reason.is_remediation() {
                 load_balancers::wait_for_warm_up(context, machine)?;
             }
-            plan.push(Action::SetDrain {
-                node: machine.name.clone(),
-                uid: node.uid.clone(),
-                since: Some(context.now),
-            });
+            plan.push(set_drain(machine, node, context.now));
             Err(Wait::Acting)
         }
         DrainStep::PodsUnknown => Err(Wait::For("its Pods to be listed".to_owned())),
@@ -74,13 +79,59 @@ pub(super) fn step(
             if let Some(deadline) = deadline {
                 plan.requeue_at(deadline, "drain timeout");
             }
-            let Some(errors) = blocked else {
-                return Err(Wait::For(format!("Pods to be evicted ({remaining} left)")));
-            };
-            report_blocked(context, plan, machine, timeout, &errors);
-            Err(Wait::For(format!("its drain, blocked by {errors}")))
+            Err(Wait::For(match blocked {
+                Some(errors) => report_blocked(context, plan, machine, &errors),
+                None => evictions(remaining, terminating),
+            }))
         }
     }
+}
+
+fn set_drain(machine: &MachineView<'_>, node: &GuestNode, since: Timestamp) -> Action {
+    Action::SetDrain {
+        node: machine.name.clone(),
+        uid: node.uid.clone(),
+        since: Some(since),
+    }
+}
+
+/// Returns whether Pods without a Node could stay down for ever. A timeout ends the drain, and the
+/// autoscaler adds a worker only once it sees them pending.
+fn may_strand(context: &Context<'_>, timeout: Option<SignedDuration>) -> bool {
+    let mut pools = autoscaling::pools(context.desired);
+    timeout.is_none() && pools.all(|(pool, range)| range.clamp(u32::MAX) <= pool.replicas)
+}
+
+fn to_evict(pods: &[GuestPod], reason: DisruptionReason, may_strand: bool) -> Vec<GuestPod> {
+    let mut pods = pods.to_vec();
+    // An eviction would delete them for good, while the kubelet starts them again.
+    pods.retain(|pod| !(pod.standalone && reason.is_temporary()));
+    let is_blocked = pods
+        .iter()
+        .any(|pod| pod.refused.is_some() && !pod.deleting);
+    for pod in &mut pods {
+        pod.goes_last &= may_strand;
+        pod.due &= !(pod.goes_last && is_blocked && pod.refused.is_none());
+    }
+    pods
+}
+
+/// Returns why a drain must not begin: it would never end, and the Pods that it evicts
+/// would stay down meanwhile.
+pub(super) fn blocker<'a>(context: &Context<'_>, machine: &MachineView<'a>) -> Option<&'a str> {
+    let timeout = drain_timeout(context.desired, context.previous, &machine.pool);
+    machine
+        .node?
+        .drain_blocker
+        .as_deref()
+        .filter(|_| may_strand(context, timeout) && !machine.is_drained())
+}
+
+/// Names a terminating Pod, because a finalizer keeps it without any error.
+fn evictions(remaining: usize, terminating: Option<&GuestPod>) -> String {
+    let describe = |pod: &GuestPod| format!(", {}/{} is terminating", pod.namespace, pod.name);
+    let example = terminating.map(describe).unwrap_or_default();
+    format!("Pods to be evicted ({remaining} left{example})")
 }
 
 /// Nine tenths of a timeout are left to the Pods.
@@ -94,13 +145,14 @@ fn has_time_to_spare(
         .is_none_or(|(since, timeout)| context.now < after(since, timeout / 10))
 }
 
-fn report_blocked(
+/// Returns what the machine waits for.
+pub(super) fn report_blocked(
     context: &Context<'_>,
     plan: &mut PlanBuilder,
     machine: &MachineView<'_>,
-    timeout: Option<SignedDuration>,
     errors: &str,
-) {
+) -> String {
+    let timeout = drain_timeout(context.desired, context.previous, &machine.pool);
     let mut message = format!("Drain of {} is blocked by {errors}", machine.name);
     if timeout.is_none() && context.desired.pool(&machine.pool).is_none() {
         message = format!(
@@ -110,6 +162,7 @@ fn report_blocked(
         );
     }
     plan.block(Reason::DrainBlocked, message);
+    format!("its drain, blocked by {errors}")
 }
 
 /// Waits until the CSI driver has detached the volumes of the evicted Pods.
@@ -119,7 +172,13 @@ fn wait_for_detach(
     machine: &MachineView<'_>,
     node: &GuestNode,
     drain_timeout: Option<SignedDuration>,
+    keeps_pods: bool,
 ) -> Result<(), Wait> {
+    let limit = if keeps_pods {
+        PARTIAL_DETACH_TIMEOUT
+    } else {
+        DETACH_TIMEOUT
+    };
     // The Node's own list drops a volume as soon as its detach begins, so the VMI's is used.
     let hotplugged = machine.instance.iter().flat_map(|vmi| &vmi.hotplugged);
     let attached: Vec<_> = hotplugged
@@ -131,7 +190,7 @@ fn wait_for_detach(
     // An older annotation is from an earlier drain.
     let started = node.detaching_since.filter(|since| *since >= drained);
     let deadlines = [
-        started.map(|since| after(since, DETACH_TIMEOUT)),
+        started.map(|since| after(since, limit)),
         drain_timeout.map(|timeout| after(drained, timeout)),
     ];
     if deadlines

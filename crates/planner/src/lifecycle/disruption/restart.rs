@@ -5,7 +5,7 @@ use guestcluster_api::labels::Role;
 use guestcluster_api::operations::Activity;
 use guestcluster_placement::{Rollout, reasons};
 
-use super::has_started;
+use super::{drain, has_started};
 use crate::facts::availability::Budget;
 use crate::facts::machines::MachineView;
 use crate::facts::{Context, capacity, quorum};
@@ -42,9 +42,15 @@ pub(super) fn next<'c, 'a>(
             continue;
         }
         let busy = || is_busy.then(|| "a repair or a host drain goes first".to_owned());
+        let blocked = || {
+            let cause = drain::blocker(context, machine)?;
+            drain::report_blocked(context, plan, machine, cause);
+            Some(format!("its drain is blocked by {cause}"))
+        };
         let Some(cause) = obstacle(context, machine)
             .or_else(busy)
             .or_else(|| other_machine(context, machine))
+            .or_else(blocked)
         else {
             return Some(machine);
         };

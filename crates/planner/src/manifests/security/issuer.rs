@@ -39,12 +39,27 @@ fn documents(desired: &Desired, observed: &Observed) -> Option<BTreeMap<String, 
 }
 
 pub(crate) fn config_map(desired: &Desired, observed: &Observed, now: Timestamp) -> Option<Value> {
+    let data = documents(desired, observed)?;
+    Some(manifest(desired, &data, &now.to_string()))
+}
+
+/// Returns the guest's ConfigMap with its content unchanged, if it has lost its owner.
+pub(crate) fn with_owner(desired: &Desired, observed: &Observed) -> Option<Value> {
+    let live = observed.security.published.as_ref()?;
+    let meta = &live.metadata;
+    let since = meta.annotations.as_ref()?.get(labels::PUBLISHED_AT)?;
+    let is_orphaned = meta.labels.as_ref()?.get(labels::CLUSTER) == Some(&desired.identity.name)
+        && meta.owner_references.as_ref().is_none_or(Vec::is_empty);
+    let data = live.data.as_ref().filter(|_| is_orphaned)?;
+    Some(manifest(desired, data, since))
+}
+
+fn manifest(desired: &Desired, data: &BTreeMap<String, String>, since: &str) -> Value {
     let name = names::issuer(&desired.identity.name);
     let mut metadata = manifests::metadata(desired, &name, &manifests::cluster_labels(desired));
     metadata["labels"][labels::ISSUER] = json!("true");
-    metadata["annotations"][labels::PUBLISHED_AT] = json!(now.to_string());
-    let data = documents(desired, observed)?;
-    Some(json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data }))
+    metadata["annotations"][labels::PUBLISHED_AT] = json!(since);
+    json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data })
 }
 
 /// Returns since when the ConfigMap is known to have exactly the trusted keys.

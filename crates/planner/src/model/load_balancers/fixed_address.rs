@@ -6,6 +6,8 @@ use std::ops::RangeInclusive;
 use guestcluster_api::labels::LOAD_BALANCER_ADDRESSES;
 use ipnet::Ipv4Net;
 
+use crate::model::observed::Observed;
+
 /// Returns why a Service cannot have the address. `allowed` is the namespace's annotation.
 pub(crate) fn refusal(requested: &str, allowed: Option<&str>) -> Option<String> {
     let Ok(address) = requested.parse::<Ipv4Addr>() else {
@@ -28,6 +30,21 @@ pub(crate) fn refusal(requested: &str, allowed: Option<&str>) -> Option<String> 
     Some(format!(
         "The address {address} is not allowed, because the infrastructure namespace's annotation \
          {LOAD_BALANCER_ADDRESSES} {problem}: change spec.loadBalancerIP, or ask the administrator"
+    ))
+}
+
+/// Returns which Service outside the guest has the address. Those of other namespaces stay unnamed.
+pub(crate) fn foreign_holder(observed: &Observed, address: &str) -> Option<String> {
+    let is_own = |name: &String| observed.services.contains_key(name);
+    let mut holders = observed.infra.held_addresses.iter();
+    let (_, name) =
+        holders.find(|(held, name)| held == address && !name.as_ref().is_some_and(is_own))?;
+    let holder = name.as_ref().map_or_else(
+        || "A Service of another infrastructure namespace".to_owned(),
+        |name| format!("The infrastructure Service {name}"),
+    );
+    Some(format!(
+        "{holder} has the address {address}: change spec.loadBalancerIP, or have it released"
     ))
 }
 

@@ -52,6 +52,7 @@ pub struct PodCounts {
 
 /// A guest Pod that a drain must evict.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct GuestPod {
     /// Namespace.
     pub namespace: String,
@@ -65,6 +66,10 @@ pub struct GuestPod {
     pub refused: Option<String>,
     /// No eviction was attempted in the last few seconds.
     pub due: bool,
+    /// No controller would recreate it, and no PodDisruptionBudget covers it.
+    pub standalone: bool,
+    /// No other Node may take it, so it waits while the eviction of another Pod is refused.
+    pub goes_last: bool,
 }
 
 impl GuestPod {
@@ -100,6 +105,8 @@ pub struct GuestNode {
     pub unschedulable: bool,
     /// When the operator started draining it.
     pub drained_since: Option<Timestamp>,
+    /// Why a drain would not finish, if it would also leave Pods without a Node.
+    pub drain_blocker: Option<String>,
     /// `spec.providerID`.
     pub provider_id: Option<String>,
     /// It has the annotation `cluster.x-k8s.io/delete-machine`.

@@ -43,7 +43,8 @@ pub(super) fn add_rejections(facts: &Facts<'_>, ready: &mut Verdict, reconciling
     }
 }
 
-/// Reports a failing system Pod, a small path MTU and a bootstrap warning. None changes the status of Ready.
+/// Reports a failing or hindered component, a small path MTU and a bootstrap warning. None changes
+/// the status of Ready.
 pub(super) fn add_warnings(facts: &Facts<'_>, ready: &mut Verdict) {
     let bootstrap = recorded(facts.status).find_map(|machine| {
         Some(format!(
@@ -54,6 +55,9 @@ pub(super) fn add_warnings(facts: &Facts<'_>, ready: &mut Verdict) {
     });
     if let Some(failure) = &facts.observed.component_failure {
         ready.2 = format!("{failure}. {}", ready.2);
+    }
+    if let Some(problem) = facts.observed.components.problem() {
+        ready.2 = format!("{problem}. {}", ready.2);
     }
     if let (Status::False, _, message) = mtu::condition::verified(facts) {
         ready.2 = format!("{message}. {}", ready.2);

@@ -64,6 +64,7 @@ fn with_blocker(facts: &Facts<'_>, (status, reason, message): Verdict) -> Verdic
     };
     match creation_blocker(facts)
         .map(|verdict| verdict.2)
+        .or_else(|| facts.observed.components.problem())
         .or_else(starting)
         .or_else(|| {
             Some(

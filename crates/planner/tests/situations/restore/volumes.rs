@@ -3,6 +3,7 @@
 #![cfg(test)]
 
 use guestcluster_api::spec::{DiskPolicy, Volumes};
+use guestcluster_planner::volumes::ReclaimPolicy;
 use rstest::rstest;
 use serde_json::{from_value, json};
 
@@ -191,4 +192,29 @@ fn a_pause_holds_the_switch_at_any_step() {
     }
     finish(&mut world, Completed, &NEW);
     assert_eq!(data(&world)[0], Some("first"));
+}
+
+/// The first volume is retained. For part of the switch, only its copy has the data.
+#[rstest]
+#[case::by_its_policy(|world: &mut World| world.set_reclaim_policy(VOLUMES[0], Some(ReclaimPolicy::Retain)))]
+#[case::by_an_earlier_guest(|world: &mut World| world.mark_retained(VOLUMES[0]))]
+fn deletion_at_any_time_keeps_retained_volumes(#[case] retain: fn(&mut World)) {
+    let mut running = requested();
+    retain(&mut running);
+    reach(&mut running, Stopping);
+    running.set(guestcluster_testkit::Fault::GuestUnreachable, true);
+    for _ in 0..MAX_TICKS {
+        let is_switched = running.restore_phase() != Some(Stopping);
+        let mut world = running.clone();
+        world.delete_cluster();
+        until(&mut world, |world| world.cluster().is_none());
+        let kept = if is_switched { "first" } else { "later" };
+        assert_eq!(data(&world), [Some(kept), None, None], "{}", world.log());
+        assert!(world.observe().csi.copies.is_empty());
+        if is_switched {
+            return;
+        }
+        running.run_until(1, |_, _| false);
+    }
+    panic!("the switch does not end");
 }

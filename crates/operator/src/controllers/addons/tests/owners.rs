@@ -15,6 +15,22 @@ spec:
   template: {metadata: {labels: {a: b}}, spec: {containers: [{name: a, image: a}]}}
 ";
 
+const AROUND: &str = "---
+{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: db}, spec: {podSelector: {}}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: operator}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: view}
+subjects: [{kind: ServiceAccount, name: db, namespace: default}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: people}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: view}
+subjects: [{kind: Group, name: people, apiGroup: rbac.authorization.k8s.io}]
+";
+
 fn role(name: &str) -> String {
     let kind = "apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole";
     format!("---\n{{{kind}, metadata: {{name: {name}}}}}\n")
@@ -54,7 +70,7 @@ async fn pruning_keeps_the_owners_of_data() {
 
 async fn keeps_a_stateful_set_and_what_it_needs(guest: &Fixture) {
     let (db, set) = (
-        guest.addon("db", &(map("password") + SET)).await,
+        guest.addon("db", &(map("password") + SET + AROUND)).await,
         format!("{SETS}/db"),
     );
     guest.sync(&[&db], "has 0 of 1 Pods").await;
@@ -64,7 +80,13 @@ async fn keeps_a_stateful_set_and_what_it_needs(guest: &Fixture) {
     let expected = "StatefulSet default/db is not pruned, because that would delete \
         «PersistentVolumeClaim default/data-db-0»";
     assert!(message.starts_with(expected), "{message}");
-    assert_eq!(writes, 0);
+    assert_eq!(writes, 2, "one deletion, and the inventory");
+    let rbac = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings";
+    let policy = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies/db";
+    assert!(guest.get(policy).await.is_some());
+    assert!(guest.get(&format!("{rbac}/operator")).await.is_some());
+    assert_eq!(guest.get(&format!("{rbac}/people")).await, None);
+    assert_eq!(guest.sync_with(&[], usize::MAX).await.1, 0);
 
     guest.send("DELETE", &set, json!({})).await;
     guest.sync(&[], "").await;
@@ -83,7 +105,7 @@ async fn follows_chains_across_pages(guest: &Fixture) {
     guest.create_owned(MAPS, "middle", &top).await;
     guest.create_owned(CLAIMS, "last", &middle).await;
     guest.sync(&[], "default/last").await;
-    assert!(guest.has("top").await && !guest.has("other").await);
+    assert!(guest.has("top").await && guest.has("other").await);
 
     let kept = Addon {
         prune: Some(false),
@@ -91,7 +113,7 @@ async fn follows_chains_across_pages(guest: &Fixture) {
     };
     guest.sync(&[&kept], "").await;
     guest.sync(&[], "").await;
-    assert!(guest.has("top").await);
+    assert!(guest.has("top").await && !guest.has("other").await);
 }
 
 async fn keeps_the_owner_of_a_namespace(guest: &Fixture) {

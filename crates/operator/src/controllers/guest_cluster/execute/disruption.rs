@@ -47,14 +47,15 @@ pub(super) async fn evict(
 ) -> Result<(), Error> {
     let mut answers = Vec::new();
     let result = guest.write(state, async |api| {
-        for pod in pods {
-            answers.push((pod, api.evict(pod).await?, monotonic()));
+        for pod in api.next_evictions(pods).await? {
+            let denial = api.evict(&pod).await?;
+            answers.push((pod, denial, monotonic()));
         }
         Ok(())
     });
     let result = result.await;
     for (pod, denial, time) in answers {
-        state.record_eviction(pod, denial, time);
+        state.record_eviction(&pod, denial, time);
     }
     result
 }

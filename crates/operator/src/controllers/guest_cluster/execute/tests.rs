@@ -1,8 +1,8 @@
 //! Tests plan execution against a mock API server.
 
 mod attachments;
+mod lived_in;
 mod ownership;
-
 mod slow_guest;
 mod slow_infra;
 

@@ -28,11 +28,10 @@ use super::credentials::Credentials;
 use super::machine_config::{machine_config, render_error, restart_config};
 use super::objects::Objects;
 use crate::controllers::guest_cluster::credentials::KeySecrets;
-use crate::controllers::guest_cluster::guest_clients::GuestClients;
+use crate::controllers::guest_cluster::guest_clients::GuestWriter;
 use crate::controllers::guest_cluster::node_files::bootstrap_options;
 use crate::controllers::guest_cluster::restore::server::set_snapshot;
-use crate::controllers::guest_cluster::scope::Reconcile;
-use crate::controllers::guest_cluster::targets::{api_client_key, required_api_key};
+use crate::controllers::guest_cluster::state::ClusterState;
 use crate::error::Error;
 use crate::secrets::body::secret_body;
 
@@ -42,8 +41,9 @@ const OPAQUE: &str = "Opaque";
 /// created first.
 pub(super) async fn write_user_data(
     credentials: Credentials<'_>,
-    guests: GuestClients<'_>,
+    guest: GuestWriter<'_>,
     request: &UserData,
+    state: &mut ClusterState,
 ) -> Result<(), Error> {
     let run = credentials.objects.run;
     let config = machine_config(run.scope.desired, request)?;
@@ -68,7 +68,7 @@ pub(super) async fn write_user_data(
     let joins = request.boot != FirstBoot::Init && !request.waits();
     if joins {
         let is_member = request.boot == FirstBoot::JoinControlPlane;
-        prepare_join(guests, run, &token, &request.machine, is_member).await?;
+        prepare_join(guest, &token, &request.machine, is_member, state).await?;
     }
     let mut metadata = secret_metadata(request, token.id());
     metadata["annotations"][labels::CREATED_AT] = json!(run.now.to_string());
@@ -85,7 +85,11 @@ pub(super) async fn write_user_data(
         Err(error) => matches!(error.class(), Class::Denied | Class::Rejected),
     };
     if is_unused && joins {
-        delete_unused_token(guests, run, token.id()).await;
+        // Best effort: the token expires anyway.
+        let deletion = guest.write(state, async |api| api.delete_token(token.id()).await);
+        if let Err(error) = deletion.await {
+            debug!(%error, "cannot delete unused bootstrap token");
+        }
     }
     created.map(drop)
 }
@@ -93,9 +97,10 @@ pub(super) async fn write_user_data(
 /// Creates the token that a waiting machine has booted with.
 pub(super) async fn issue_token(
     credentials: Credentials<'_>,
-    guests: GuestClients<'_>,
+    guest: GuestWriter<'_>,
     machine: &str,
     role: Role,
+    state: &mut ClusterState,
 ) -> Result<(), Error> {
     let (run, name) = (credentials.objects.run, names::user_data_secret(machine));
     let data = credentials
@@ -104,7 +109,7 @@ pub(super) async fn issue_token(
         .await?;
     let token = data.get(USER_DATA_KEY).and_then(join_token);
     let token = token.ok_or_else(|| Error::Gone(format!("Secret {name} has no join token")))?;
-    prepare_join(guests, run, &token, machine, role == Role::ControlPlane).await
+    prepare_join(guest, &token, machine, role == Role::ControlPlane, state).await
 }
 
 /// Replaces a machine's user-data with a version without secrets. With a restore's `server`, the
@@ -214,36 +219,25 @@ async fn add_keys(
 
 /// Creates what a joining machine needs in the guest.
 async fn prepare_join(
-    guests: GuestClients<'_>,
-    run: &Reconcile<'_>,
+    guest: GuestWriter<'_>,
     token: &BootstrapToken,
     machine: &str,
     is_control_plane: bool,
+    state: &mut ClusterState,
 ) -> Result<(), Error> {
-    guests.states.invalidate(run.scope.key);
-    let target = required_api_key(run)?;
-    let guest = guests.api(&target);
-    guest.ensure_join_access().await?;
-    if is_control_plane {
-        guest.ensure_kubelet_access().await?;
-    }
-    guest
-        .create_token(token, machine, run.now.as_second() + TOKEN_LIFETIME)
-        .await?;
-    if let Err(error) = guest.sign_cluster_info(token).await {
-        debug!(%error, "leaving the token's signature to kube-controller-manager");
-    }
-    Ok(())
-}
-
-/// Best effort: the token expires anyway.
-async fn delete_unused_token(guests: GuestClients<'_>, run: &Reconcile<'_>, id: &str) {
-    let Some(target) = api_client_key(run.scope, run.observed) else {
-        return;
-    };
-    if let Err(error) = guests.api(&target).delete_token(id).await {
-        debug!(%error, "cannot delete unused bootstrap token");
-    }
+    let expires = guest.run.now.as_second() + TOKEN_LIFETIME;
+    let write = guest.write(state, async |api| {
+        api.ensure_join_access().await?;
+        if is_control_plane {
+            api.ensure_kubelet_access().await?;
+        }
+        api.create_token(token, machine, expires).await?;
+        if let Err(error) = api.sign_cluster_info(token).await {
+            debug!(%error, "leaving the token's signature to kube-controller-manager");
+        }
+        Ok(())
+    });
+    write.await
 }
 
 fn generate_token() -> Result<BootstrapToken, Error> {

@@ -52,6 +52,11 @@ pub(super) fn without_hosts(stores: &Stores, settings: &Settings, scope: &Scope<
         next_image_unshared: !scope.desired.candidate().is_none_or(is_shared),
         pod_ids: pod_ids(stores, &key.namespace),
         load_balancer_addresses: load_balancer_addresses(stores, &key.namespace),
+        held_addresses: if scope.desired.load_balancers.fixed_addresses {
+            load_balancing::held_addresses(stores, &key.namespace)
+        } else {
+            Vec::new()
+        },
         pod_ranges: pods.into_iter().collect(),
         service_ranges: services.into_iter().collect(),
         kubevirt: stores.kubevirts.fold(None, |found, kubevirt| {

@@ -25,10 +25,9 @@ use crate::backup_pods::adapt_pod;
 use crate::cache::stores::Stores;
 use crate::controllers::guest_cluster::execute::credentials::Credentials;
 use crate::controllers::guest_cluster::execute::user_data::write_restart_user_data;
-use crate::controllers::guest_cluster::guest_clients::GuestClients;
+use crate::controllers::guest_cluster::guest_clients::GuestWriter;
 use crate::controllers::guest_cluster::state::ClusterState;
 use crate::controllers::guest_cluster::status::Reporter;
-use crate::controllers::guest_cluster::targets::required_api_key;
 use crate::error::Error;
 use crate::infra_api::claims::claim_like;
 
@@ -38,7 +37,7 @@ const CERTIFICATE_LIFETIME: i64 = 30 * 24 * 3600;
 /// What the actions of a restore write to.
 pub(crate) struct Restore<'a> {
     pub credentials: Credentials<'a>,
-    pub guests: GuestClients<'a>,
+    pub guest: GuestWriter<'a>,
     pub reporter: Reporter<'a>,
     pub stores: &'a Stores,
 }
@@ -52,7 +51,7 @@ impl Restore<'_> {
         let (objects, run) = (self.credentials.objects, self.credentials.objects.run);
         match action {
             RestoreAction::Record(_) => {
-                self.guests.states.invalidate(run.scope.key);
+                self.guest.guests.states.invalidate(run.scope.key);
                 // A phase can put another spec in force, and these results are cached by generation.
                 state.user_data_checked = None;
                 state.drift.clear();
@@ -70,8 +69,10 @@ impl Restore<'_> {
                     .await?;
             }
             RestoreAction::RestartFlannel(id) => {
-                let target = required_api_key(run)?;
-                self.guests.api(&target).restart_flannel(*id).await?;
+                let restart = self
+                    .guest
+                    .write(state, async |api| api.restart_flannel(*id).await);
+                Box::pin(restart).await?;
             }
             RestoreAction::DeleteServer(uid) => {
                 let target = Target {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use guestcluster_api::{labels, names};
 use guestcluster_planner::action::Kind;
 use guestcluster_planner::volumes::{CsiObject, CsiState};
-use guestcluster_planner::{backup, render};
+use guestcluster_planner::{Observed, backup, render};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::store::Store;
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
@@ -13,11 +13,13 @@ use kube::api::ListParams;
 use kube::{Resource, ResourceExt};
 use tracing::debug;
 
+use super::{attachments, policies};
 use crate::cache::convert;
-use crate::cache::guest_volumes::{snapshots, volumes};
+use crate::cache::guest_volumes::{recorded_policies, snapshots, volumes};
 use crate::cache::stores::Stores;
+use crate::controllers::guest_cluster::guest_clients::GuestClients;
 use crate::controllers::guest_cluster::scope::Scope;
-use crate::controllers::guest_cluster::state::Diagnostics;
+use crate::controllers::guest_cluster::state::{ClusterState, Diagnostics};
 use crate::infra_api::InfraApi;
 
 pub(crate) fn csi(stores: &Stores, scope: &Scope<'_>) -> CsiState {
@@ -56,9 +58,22 @@ pub(crate) fn csi(stores: &Stores, scope: &Scope<'_>) -> CsiState {
         cloned_from: sources
             .filter_map(|(name, source)| Some((name, source?)))
             .collect(),
+        recorded_policies: recorded_policies(stores, key),
         missing_gates: stores.missing_gates(),
         ..CsiState::default()
     }
+}
+
+/// Adds what only the guest knows about its volumes.
+pub(crate) async fn in_guest(
+    guests: GuestClients<'_>,
+    scope: &Scope<'_>,
+    observed: &mut Observed,
+    state: &mut ClusterState,
+) {
+    let check = &mut state.volume_attachments;
+    observed.csi.mismatches = attachments::check(guests, scope, observed, check).await;
+    observed.csi.guest_policies = Box::pin(policies::check(guests, scope, observed, state)).await;
 }
 
 fn object<K: Resource>(store: &Store<K>, name: &NamespacedName, uid: &str) -> Option<CsiObject> {

@@ -4,6 +4,7 @@
 //! deletes a volume's snapshots with it, so both the new and the old data are first copied in full.
 
 use guestcluster_api::restore::{RestorePhase, RestoreStatus};
+use guestcluster_api::spec::DiskPolicy;
 use guestcluster_api::{labels, names};
 use guestcluster_capacity::Requests;
 use serde_json::json;
@@ -18,6 +19,7 @@ use crate::lifecycle::PlanBuilder;
 use crate::model::action::{Action, Kind, Object, RestoreAction};
 use crate::model::digest::digest;
 use crate::model::observed::Disk;
+use crate::model::volumes::ReclaimPolicy;
 use crate::model::volumes::snapshots::{NOT_SERVED, Snapshot};
 
 /// The limit of `status.restore.volumes`.
@@ -41,15 +43,34 @@ pub(crate) fn undo_switch(context: &Context<'_>, plan: &mut PlanBuilder) -> bool
             RestorePhase::Stopping | RestorePhase::Cancelling
         )
     };
-    let status = context.previous.restore.as_ref().filter(is_switching);
-    status.is_none_or(|status| {
-        Restore {
-            context,
-            plan,
-            status,
-        }
-        .switch_volumes(Data::Old)
-    })
+    let Some(status) = context.previous.restore.as_ref().filter(is_switching) else {
+        return true;
+    };
+    let mut kept = status.clone();
+    let mut restore = Restore {
+        context,
+        plan,
+        status,
+    };
+    if context.desired.disks != DiskPolicy::Retain {
+        let volumes = &mut kept.volumes;
+        volumes.retain(|volume| restore.policy(volume) != Some(ReclaimPolicy::Delete));
+    }
+    restore.status = &kept;
+    if restore.switch_volumes(Data::Old) {
+        return true;
+    }
+    if context.desired.disks != DiskPolicy::Retain {
+        let message = format!(
+            "Putting back the data of the retained volumes, which a restore had replaced. To give one \
+             up, annotate its DataVolume and its old copy with {}=Delete",
+            labels::RECLAIM_POLICY
+        );
+        restore
+            .plan
+            .block(guestcluster_api::Reason::Pending, message);
+    }
+    false
 }
 
 impl<'a> Restore<'a> {
@@ -201,7 +222,7 @@ impl<'a> Restore<'a> {
             }
             let mut object = self.data_volume(volume, labels::DISK_VOLUME, "pvc", &source);
             object.body["metadata"]["annotations"][labels::CLONED_FROM] = json!(source);
-            self.push(RestoreAction::CloneVolume(object));
+            self.clone_volume(volume, object);
             return progress(volume, None);
         };
         if self.is_cloned_from(volume, data) {
@@ -219,9 +240,34 @@ impl<'a> Restore<'a> {
         }
         if kept.is_none() {
             let object = self.data_volume(&old, labels::DISK_COPY, "pvc", volume);
-            self.push(RestoreAction::CloneVolume(object));
+            self.clone_volume(volume, object);
         }
         progress(&old, kept)
+    }
+
+    /// The clone carries the volume's reclaim policy, which the stopped guest cannot report.
+    fn clone_volume(&mut self, volume: &str, mut clone: Object) {
+        if let Some(policy) = self.policy(volume) {
+            clone.body["metadata"]["annotations"][labels::RECLAIM_POLICY] = json!(policy.as_str());
+        }
+        self.push(RestoreAction::CloneVolume(clone));
+    }
+
+    /// Returns the volume's reclaim policy, also while only its copy exists.
+    fn policy(&self, volume: &str) -> Option<ReclaimPolicy> {
+        let (csi, old) = (
+            &self.context.unfiltered.csi,
+            self.copy_name(Data::Old, volume),
+        );
+        if let Some(live) = csi.data_volumes.get(volume) {
+            let inherited = live.meta.retained.then_some(ReclaimPolicy::Retain);
+            inherited.or_else(|| csi.recorded_policies.get(volume).copied())
+        } else if csi.copies.contains_key(&old) {
+            csi.recorded_policies.get(&old).copied()
+        } else {
+            // It was deleted since the backup, which still has its data.
+            Some(ReclaimPolicy::Delete)
+        }
     }
 
     /// Spares the copies of an earlier guest with this name, which may be all that it retained.

@@ -106,6 +106,7 @@ async fn waits_for_one_timeout_per_kind_of_write() {
     observed
         .secrets
         .insert("a-ca".to_owned(), Secret::default());
+    let tokens = ["a", "b", "c"].map(str::to_owned);
     let run = Reconcile {
         scope: &Scope {
             key,
@@ -113,20 +114,17 @@ async fn waits_for_one_timeout_per_kind_of_write() {
             desired,
         },
         observed: &observed,
-        plan: &Plan::default(),
+        plan: &Plan {
+            actions: tokens.map(|token| Action::DeleteToken { token }).into(),
+            ..Plan::default()
+        },
         status: &GuestClusterStatus::default(),
         now: now(),
     };
     let (context, mut state) = (context(&client, Leader::Alone), ClusterState::default());
-    for token in ["a", "b", "c"].map(str::to_owned) {
-        let action = Action::DeleteToken { token };
-        assert!(
-            context
-                .execute_with_timeout(&run, &action, &mut state)
-                .await
-                .is_err()
-        );
-    }
+    let execution = context.execute(&run, &mut state).await;
+    assert!(execution.outcome.is_err() && execution.actions.is_empty());
+    assert!(execution.retry.is_some(), "the others get their turn");
     silent.set_nonblocking(true).unwrap();
     assert_eq!(silent.incoming().take_while(Result::is_ok).count(), 1);
 }

@@ -1,0 +1,140 @@
+//! Notices when the guest's own components stop working, and finds the cause.
+
+mod leases;
+mod symptoms;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::FutureExt;
+use guestcluster_planner::Observed;
+use guestcluster_planner::observed::{Components, Refusal};
+use guestcluster_shell::clock::{Instant, monotonic, now};
+use tokio::task::JoinHandle;
+
+use super::guest_clients::GuestClients;
+use super::scope::Scope;
+use super::targets::api_client_key;
+use crate::guest::api::GuestApi;
+use crate::guest::api::dry_run::{self, Symptom};
+use crate::guest::api::leases::CONTROLLERS;
+use crate::guest::client_cache::ClientKey;
+use crate::guest::patient::CALL_TIMEOUT;
+
+const READ_INTERVAL: Duration = Duration::from_secs(10);
+/// A symptom that lasts this long is no ordinary boot or shutdown.
+const OVERDUE_AFTER: Duration = Duration::from_secs(50);
+const DRY_RUN_INTERVAL: Duration = Duration::from_secs(20);
+
+/// What is remembered between reconciles, while the guest is reachable.
+#[derive(Debug, Default)]
+pub(super) struct Watch {
+    found: Components,
+    read: Option<Instant>,
+    leases: [leases::Renewals; CONTROLLERS.len()],
+    /// When each symptom was first seen.
+    symptoms: BTreeMap<Symptom, Instant>,
+    /// The dry runs take up to half a minute, so a later reconcile collects them.
+    dry_runs: Option<JoinHandle<Option<Refusal>>>,
+    tried: Option<Instant>,
+}
+
+impl Watch {
+    /// Returns how soon to look again, even at a guest that seems settled.
+    pub(super) fn recheck(&self) -> Option<Duration> {
+        let is_open = self.dry_runs.is_some() || self.leases.iter().any(|own| own.is_suspect);
+        is_open.then_some(READ_INTERVAL)
+    }
+
+    async fn read(&mut self, guest: GuestApi<'_>, scope: &Scope<'_>) {
+        let settings = &scope.desired.control_plane;
+        let flags = [&settings.controller_manager, &settings.scheduler].map(|own| &own.extra_args);
+        let mut verdicts = Vec::new();
+        for ((name, flags), renewals) in CONTROLLERS.into_iter().zip(flags).zip(&mut self.leases) {
+            let lease = if leases::is_used(flags) {
+                guest.lease(name).await
+            } else {
+                Ok(None)
+            };
+            let is_stale = lease.map(|lease| renewals.is_stale(lease.as_ref(), monotonic(), now()));
+            verdicts.push(
+                is_stale
+                    .ok()
+                    .flatten()
+                    .map(|is_stale| is_stale.then_some(name)),
+            );
+        }
+        if let Some(names) = verdicts.into_iter().collect::<Option<Vec<_>>>() {
+            self.found.leaderless = Some(names.into_iter().flatten().collect());
+        }
+        if let Ok(nodes) = guest.etcd_pods().await {
+            self.found.etcd_pods = Some(nodes);
+        }
+    }
+
+    /// Returns the first overdue symptom of each kind: one cause usually explains them all.
+    fn overdue(&mut self, current: Vec<Symptom>, time: Instant) -> Vec<Symptom> {
+        let since = |own: Symptom| (self.symptoms.get(&own).copied().unwrap_or(time), own);
+        self.symptoms = (current.into_iter().map(since))
+            .map(|(at, own)| (own, at))
+            .collect();
+        let is_overdue = |(symptom, since): &(&Symptom, &Instant)| {
+            matches!(symptom, Symptom::NoLease(_)) || time >= **since + OVERDUE_AFTER
+        };
+        let overdue = self.symptoms.iter().filter(is_overdue);
+        let mut overdue: Vec<_> = overdue.map(|(symptom, _)| symptom.clone()).collect();
+        overdue.dedup_by_key(|symptom| std::mem::discriminant(symptom));
+        overdue
+    }
+
+    async fn explain(
+        &mut self,
+        guests: GuestClients<'_>,
+        target: &ClientKey,
+        overdue: Vec<Symptom>,
+    ) {
+        if overdue.is_empty() {
+            (self.found.refusal, self.dry_runs) = (None, None);
+        } else if let Some(task) = &mut self.dry_runs {
+            if let Some(result) = task.now_or_never() {
+                self.found.refusal = result.ok().flatten();
+                (self.dry_runs, self.tried) = (None, Some(monotonic()));
+            }
+        } else if self
+            .tried
+            .is_none_or(|at| monotonic() >= at + DRY_RUN_INTERVAL)
+            && let Ok(client) = guests.cache.uncached(target, CALL_TIMEOUT).await
+        {
+            self.dry_runs = Some(tokio::spawn(dry_run::first_refusal(client, overdue)));
+        }
+    }
+}
+
+/// Reads the Leases and mirror Pods if due. A failed read keeps the previous result.
+pub(super) async fn observe(
+    guests: GuestClients<'_>,
+    scope: &Scope<'_>,
+    observed: &Observed,
+    watch: &mut Watch,
+) -> Components {
+    let is_up = scope.is_initialised() && observed.guest.known().is_some();
+    let Some(target) = api_client_key(scope, observed).filter(|_| is_up) else {
+        *watch = Watch::default();
+        return Components::default();
+    };
+    if watch
+        .read
+        .is_none_or(|at| monotonic() >= at + READ_INTERVAL)
+    {
+        let read = Box::pin(watch.read(guests.api(&target), scope));
+        guests.states.await_guest(scope.key, read).await;
+        watch.read = Some(monotonic());
+    }
+    let is_settled = guests.states.is_settled(scope.key);
+    let overdue = watch.overdue(
+        symptoms::find(observed, &watch.found, is_settled),
+        monotonic(),
+    );
+    watch.explain(guests, &target, overdue).await;
+    watch.found.clone()
+}
