@@ -22,6 +22,7 @@ use crate::{manifests, output};
 /// Without --class or --no-hardening, it looks for a guest of that name for up to three seconds. If
 /// there is one, the manifest keeps its hardened, networkPolicies, kubeletCertificates,
 /// fixedAddresses, encryptionAtRest and issuer. OIDC and group bindings come only from the flags.
+/// The API server's warnings, and the disks that applying it would delete, go to stderr.
 /// `--kubeconfig /dev/null` skips the lookup.
 #[derive(Args)]
 pub struct Options {
@@ -77,6 +78,7 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
     {
         eprintln!("note: {}", security::keep(&guest, &mut manifest["spec"]));
         prune(&mut manifest);
+        existing::show_cost(connection, guest, manifest.clone()).await;
     }
     options.output.print(&manifest)
 }

@@ -9,11 +9,12 @@ use guestcluster_api::{ConditionType, GuestCluster};
 use guestcluster_planner::desired::InForce;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::api::{Patch, PatchParams};
-use kube::{Api, ResourceExt};
+use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
 
 use crate::connection::{Connection, server_error};
 use crate::guests::{self, object_name};
+use crate::plan::cost;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_POLL_FAILURES: u32 = 20;
@@ -33,6 +34,7 @@ pub struct Target {
 
 /// A guest on which an edit would take effect.
 pub struct Guest {
+    pub client: Client,
     api: Api<GuestCluster>,
     pub cluster: InForce,
     no_wait: bool,
@@ -45,7 +47,8 @@ impl Target {
         let cluster = guests::get(&client, namespace, &self.name).await?;
         guests::ensure_runs(&cluster, Activity::Ownership)?;
         Ok(Guest {
-            api: Api::namespaced(client, namespace),
+            api: Api::namespaced(client.clone(), namespace),
+            client,
             cluster,
             no_wait: self.no_wait,
         })
@@ -62,18 +65,20 @@ pub fn condition(cluster: &GuestCluster, type_: ConditionType) -> Option<&Condit
 }
 
 impl Guest {
-    /// Merges `spec` into the GuestCluster's.
+    /// Merges `spec` into the GuestCluster's, without a question.
     pub async fn edit(&self, spec: Value) -> Result<()> {
-        self.patch(json!({ "spec": spec })).await
+        self.patch(json!({ "spec": spec }), || Ok(())).await
     }
 
-    pub async fn annotate(&self, annotations: Value) -> Result<()> {
-        self.patch(json!({ "metadata": { "annotations": annotations } }))
-            .await
-    }
-
-    async fn patch(&self, mut patch: Value) -> Result<()> {
+    /// Shows what a merge patch costs, and sends it if `confirm` then succeeds.
+    pub async fn patch(
+        &self,
+        mut patch: Value,
+        confirm: impl FnOnce() -> Result<()>,
+    ) -> Result<()> {
         patch["metadata"]["uid"] = json!(self.cluster.uid());
+        cost::show_patch(&self.client, &self.cluster, &patch, false).await?;
+        confirm()?;
         let patch = Patch::Merge(patch);
         let params = PatchParams::default().validation_strict();
         let edited = self

@@ -1,5 +1,7 @@
 //! `kubectl guestcluster replace` and `restart`.
 
+mod drain;
+
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use guestcluster_api::requests::Request;
@@ -34,12 +36,13 @@ pub async fn run(connection: &Connection, options: &Options, request: Request) -
     let (cluster, name) = (&guest.cluster, &*options.machine);
     let key = format!("{}{name}", request.prefix());
     let mut annotations = spent(cluster, request);
+    let patch = |annotations| json!({ "metadata": { "annotations": annotations } });
     if options.cancel {
         ensure!(
             cluster.annotations().contains_key(&key) && annotations.get(&key).is_none(),
             "{name} has no such request, or it has been carried out"
         );
-        guest.annotate(json!({ key: null })).await?;
+        guest.patch(patch(json!({ key: null })), || Ok(())).await?;
         println!("Withdrew the request for {name}");
         return Ok(());
     }
@@ -54,11 +57,11 @@ pub async fn run(connection: &Connection, options: &Options, request: Request) -
         .value(cluster, name)
         .filter(|_| machine.phase != Phase::Stopped.as_str())
         .with_context(|| format!("{name} is not running: its phase is {}", machine.phase))?;
-    if let Some(warning) = warning(cluster, request, machine).filter(|_| !options.yes) {
-        prompt(&format!("{name} {warning}."))?;
-    }
+    Box::pin(drain::show(&guest, name, request)).await;
+    let question = warning(cluster, request, machine).filter(|_| !options.yes);
+    let confirm = || question.map_or(Ok(()), |warning| prompt(&format!("{name} {warning}.")));
     annotations[&key] = json!(value);
-    guest.annotate(annotations).await?;
+    guest.patch(patch(annotations), confirm).await?;
     let progress = |cluster: &GuestCluster| {
         let is_spent = request.value(cluster, name) != Some(value);
         ensure!(

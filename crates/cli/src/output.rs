@@ -16,10 +16,8 @@ pub enum Format {
 
 impl Format {
     pub fn print<T: Serialize>(self, value: &T, text: impl FnOnce(&T) -> String) -> Result<()> {
-        // Messages quote guests, which must not control the terminal.
-        let is_unsafe = |c: char| c.is_control() && c != '\n';
         write(&match self {
-            Self::Text => text(value).replace(is_unsafe, " "),
+            Self::Text => printable(&text(value)),
             Self::Json => json(value)?,
             Self::Yaml => yaml(value)?,
         })
@@ -40,6 +38,16 @@ impl Document {
             Self::Json => json(value)?,
         })
     }
+}
+
+/// Messages quote guests, which must not control the terminal.
+fn printable(text: &str) -> String {
+    text.replace(|c: char| c.is_control() && c != '\n', " ")
+}
+
+/// Writes whole lines to stderr.
+pub fn warn(text: &str) {
+    let _ = std::io::stderr().write_all(printable(text).as_bytes());
 }
 
 /// Formats a titled list, or nothing if it is empty.

@@ -1,7 +1,8 @@
 //! `kubectl guestcluster plan`: previews what applying a manifest does to machines.
 
+pub mod cost;
 mod diff;
-mod dry_run;
+pub mod dry_run;
 mod report;
 
 use std::path::PathBuf;
@@ -101,7 +102,10 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<ExitCode>
     };
     let mut reports = Vec::new();
     for (live, proposed) in proposals {
+        let (proposed, mut warnings) = (proposed.cluster, proposed.warnings);
         let mut report = Box::pin(session.plan(live, &proposed)).await?;
+        warnings.retain(|warning| !report.notes.iter().any(|note| warning.contains(note)));
+        report.warnings = warnings;
         report.notes.extend_from_slice(&notes);
         if options.newest_patch && !proposed.spec.version.is_empty() {
             report
@@ -148,15 +152,7 @@ impl Session {
             report.changes = diff::changes(&live.spec, &proposed.spec);
         }
         let live = live.map(InForce::new);
-        let parsed = guests::with_class(&self.client, proposed)
-            .await?
-            .and_then(|cluster| {
-                Ok((
-                    Desired::parse(&cluster, &settings).map_err(|errors| errors.to_string())?,
-                    cluster,
-                ))
-            });
-        let (mut desired, cluster) = match parsed {
+        let (mut desired, cluster) = match parse(&self.client, proposed).await? {
             Ok(parsed) => parsed,
             Err(error) => {
                 report.blockers.push(error);
@@ -233,6 +229,19 @@ impl Session {
             notes,
         )
     }
+}
+
+/// Returns a proposed guest with its class applied, or why the operator would reject it.
+async fn parse(
+    client: &Client,
+    proposed: &GuestCluster,
+) -> Result<Result<(Desired, InForce), String>> {
+    Ok(guests::with_class(client, proposed)
+        .await?
+        .and_then(|cluster| {
+            let desired = Desired::parse(&cluster, &Settings::default());
+            Ok((desired.map_err(|errors| errors.to_string())?, cluster))
+        }))
 }
 
 fn fleet(snapshot: &Snapshot, planned: &[Planned], except: Option<NamespacedName>) -> Fleet {

@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 
 use crate::adopt::execute::prompt;
 use crate::connection::Connection;
+use crate::plan::cost;
 use source::Source;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -171,6 +172,7 @@ impl Command<'_> {
     }
 
     async fn cancel(&self, cluster: &GuestCluster) -> anyhow::Result<u32> {
+        let in_force = &InForce::new(cluster.clone());
         let revert = revert::stored(cluster);
         let notice = revert.as_ref().map_or_else(String::new, |patch| {
             let access = access::of_revert(cluster, patch);
@@ -178,13 +180,14 @@ impl Command<'_> {
         });
         if let (Some(id), Some(patch), true) = (last_id(cluster), &revert, revert::is_due(cluster))
         {
-            self.confirm(&format!("Restore {id} has ended.{notice}"), patch)?;
+            self.confirm_patch(in_force, &format!("Restore {id} has ended.{notice}"), patch)
+                .await?;
             return Ok(id);
         }
         let (request, warning) =
             cancellable(cluster).context("there is no restore that can be cancelled")?;
         self.submit(
-            cluster,
+            in_force,
             &RestoreRequest {
                 cancel: true,
                 revert_patch: revert.map(|patch| patch.to_string()),
@@ -197,20 +200,30 @@ impl Command<'_> {
 
     async fn submit(
         &self,
-        cluster: &GuestCluster,
+        cluster: &InForce,
         request: &RestoreRequest,
         warning: &str,
     ) -> anyhow::Result<u32> {
         let mut patch = self.options.patch.clone().unwrap_or_default();
         patch["metadata"]["uid"] = json!(cluster.uid());
         patch["spec"]["restore"] = replacing(&json!(cluster.spec.restore), json!(request));
-        if self.confirm(warning, &patch)? {
+        if self.confirm_patch(cluster, warning, &patch).await? {
             let params = PatchParams::default().validation_strict();
             self.clusters()
                 .patch(&self.options.name, &params, &Patch::Merge(patch))
                 .await?;
         }
         Ok(request.id)
+    }
+
+    async fn confirm_patch(
+        &self,
+        cluster: &InForce,
+        warning: &str,
+        patch: &Value,
+    ) -> anyhow::Result<bool> {
+        cost::show_patch(&self.client, cluster, patch, self.options.dry_run).await?;
+        self.confirm(warning, patch)
     }
 
     /// Returns whether to write `change`.

@@ -12,6 +12,7 @@ use serde_json::json;
 use crate::adopt::execute::prompt;
 use crate::connection::Connection;
 use crate::follow::{Guest, Target, condition};
+use crate::plan::cost;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Enough for the operator to observe an edit.
@@ -61,18 +62,21 @@ impl Options {
 pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
     let guest = open(connection, options).await?;
     if let Some((rotation, text)) = next(&guest.cluster, options.cancel)? {
-        let spec = json!({ "credentials": { "rotation": rotation } });
+        let patch = json!({ "spec": { "credentials": { "rotation": rotation } } });
         if options.dry_run {
+            cost::show_patch(&guest.client, &guest.cluster, &patch, true).await?;
             eprintln!("{text}");
-            println!("{:#}", json!({ "spec": spec }));
+            println!("{patch:#}");
             return Ok(());
         }
-        if options.yes {
+        let confirm = || {
+            if !options.yes {
+                return prompt(text);
+            }
             println!("{text}");
-        } else {
-            prompt(text)?;
-        }
-        guest.edit(spec).await?;
+            Ok(())
+        };
+        guest.patch(patch, confirm).await?;
     }
     ensure!(
         !options.dry_run,

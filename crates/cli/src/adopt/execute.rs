@@ -16,10 +16,13 @@ use kube::api::{
     DeleteParams, DynamicObject, Patch, PatchParams, PostParams, Preconditions, PropagationPolicy,
 };
 use kube::{Api, Client};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{not_found_message, read, text};
 use crate::connection::is_forbidden;
+use crate::output::warn;
+use crate::plan::cost;
+use crate::plan::dry_run::{self, Validation};
 
 const FIELD_MANAGER: &str = "kubectl-guestcluster";
 /// How long a change waits for other controllers.
@@ -78,32 +81,33 @@ impl Executor<'_> {
             Goal::Shadow if observed.named(Kind::GuestCluster, self.name).is_none() => {
                 let adoption = adopt(observed);
                 print!("{}", text::warnings(&adoption));
-                if let Some(question) = text::shared_namespace_prompt(&adoption) {
-                    (self.confirm)(&question)?;
+                if let Some(cluster) = &adoption.guest_cluster {
+                    self.dry_run_create(cluster).await?;
                 }
-                match &adoption.guest_cluster {
-                    Some(cluster) => self.dry_run_create(cluster).await,
-                    None => Ok(()),
-                }
+                let question = text::shared_namespace_prompt(&adoption);
+                question.map_or(Ok(()), |question| (self.confirm)(&question))
             }
             Goal::TakeOver => (self.confirm)(&text::takeover_prompt(observed)),
             Goal::Shadow | Goal::Undo => Ok(()),
         }
     }
 
-    /// Surfaces admission errors before Cluster API is paused.
+    /// Surfaces admission errors and warnings before Cluster API is paused.
     async fn dry_run_create(&self, cluster: &GuestCluster) -> anyhow::Result<()> {
-        let clusters = Api::<GuestCluster>::namespaced(self.client.clone(), self.namespace);
-        let params = PostParams {
-            dry_run: true,
-            field_manager: Some(FIELD_MANAGER.to_owned()),
-        };
-        let result = clusters.create(&params, cluster).await;
-        result.map(drop).map_err(|error| {
+        let result = dry_run::create(
+            self.client,
+            self.namespace,
+            &json!(cluster),
+            Validation::Warn,
+        )
+        .await;
+        let proposal = result.map_err(|error| {
             let name = self.name;
             explain(error, self.namespace)
                 .context(format!("cannot create GuestCluster {name} (dry run)"))
-        })
+        })?;
+        warn(&cost::text(self.client, None, &proposal).await);
+        Ok(())
     }
 
     async fn read(&self) -> anyhow::Result<Observed> {
@@ -293,7 +297,6 @@ pub fn prompt(question: &str) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use http::StatusCode;
-    use serde_json::json;
 
     use super::*;
     use crate::adopt::tests::fixture;
@@ -329,7 +332,8 @@ mod tests {
     async fn prompts_if_namespace_is_shared() {
         let mut observed = fixture::healthy_cluster();
         fixture::all(&mut observed, Kind::Cluster).push(json!({ "metadata": { "name": "dev" } }));
-        let (client, requests) = fake::client(|_| (StatusCode::CREATED, json!({})));
+        let (client, requests) =
+            fake::client(|_| (StatusCode::CREATED, json!({ "metadata": {}, "spec": {} })));
         let executor = Executor {
             client: &client,
             namespace: "tenant-a",
@@ -342,6 +346,10 @@ mod tests {
             .unwrap_err();
         let error = error.to_string();
         assert!(error.contains("contains Cluster dev"), "{error}");
-        assert!(requests.lock().unwrap().is_empty(), "unexpected request");
+        let requests = requests.lock().unwrap();
+        assert!(
+            requests.iter().all(|line| line.contains("dryRun=All")),
+            "{requests:?}"
+        );
     }
 }

@@ -5,10 +5,13 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use guestcluster_api::GuestCluster;
 use guestcluster_planner::desired::InForce;
-use kube::config::ExecInteractiveMode;
-use kube::{Api, Config};
+use guestcluster_shell::NamespacedName;
+use kube::{Api, Client, Config};
+use serde_json::Value;
 
-use crate::connection::{Connection, interactive_client, server_error};
+use crate::connection::{Connection, forbid_prompts, interactive_client, server_error};
+use crate::output::warn;
+use crate::plan::{cost, dry_run};
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -22,16 +25,16 @@ pub(super) async fn read(
     if let Some(namespace) = namespace {
         namespace.clone_into(&mut config.default_namespace);
     }
-    if let Some(plugin) = &mut config.auth_info.exec {
-        plugin.interactive_mode = Some(ExecInteractiveMode::Never);
-    }
-    // A credential plugin blocks its thread, and may wait for a login.
-    let ((sender, receiver), own) = (std::sync::mpsc::channel(), name.to_owned());
-    std::thread::spawn(move || drop(sender.send(get(config, &own))));
-    let answer = receiver
-        .recv_timeout(LOOKUP_TIMEOUT)
-        .context("the cluster does not answer");
-    let guest = answer.flatten().unwrap_or_else(|error| {
+    let own = name.to_owned();
+    let get = async move |client| match Api::<GuestCluster>::default_namespaced(client)
+        .get(&own)
+        .await
+    {
+        // Also without the CRD.
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
+        result => result.map(Some).map_err(server_error),
+    };
+    let guest = ask(config, get).unwrap_or_else(|error| {
         eprintln!("note: cannot tell whether {name} exists ({error}). If it does and is not hardened, add --no-hardening");
         None
     })?;
@@ -39,16 +42,38 @@ pub(super) async fn read(
     guest.metadata.deletion_timestamp.is_none().then_some(guest)
 }
 
-fn get(config: Config, name: &str) -> Result<Option<GuestCluster>> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    runtime.block_on(async {
-        let client = interactive_client(config).context("cannot use the kubeconfig")?;
-        match Api::default_namespaced(client).get(name).await {
-            // Also without the CRD.
-            Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
-            result => result.map(Some).map_err(server_error),
-        }
-    })
+/// Shows what `kubectl apply` of the manifest would cost.
+pub(super) async fn show_cost(connection: &Connection, guest: InForce, manifest: Value) {
+    let cost = async move |client: Client| {
+        let key = NamespacedName::of::<GuestCluster>(&guest);
+        let (_, proposal) = dry_run::apply(&client, &key, manifest, None).await?;
+        Ok(cost::text(&client, Some(&guest), &proposal).await)
+    };
+    let text = connection
+        .config()
+        .await
+        .and_then(|config| ask(config, cost));
+    warn(&text.unwrap_or_else(|error| {
+        format!("note: cannot tell what applying it would delete: {error}\n")
+    }));
+}
+
+/// A login or a DNS lookup may never end, so it runs on a thread that is left behind.
+fn ask<T: Send + 'static>(
+    config: Config,
+    call: impl AsyncFnOnce(Client) -> Result<T> + Send + 'static,
+) -> Result<T> {
+    forbid_prompts();
+    let run = move || {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        runtime.block_on(async {
+            call(interactive_client(config).context("cannot use the kubeconfig")?).await
+        })
+    };
+    let (sender, receiver) = std::sync::mpsc::channel();
+    std::thread::spawn(move || drop(sender.send(run())));
+    let answer = receiver.recv_timeout(LOOKUP_TIMEOUT);
+    answer.context("the cluster does not answer").flatten()
 }

@@ -21,6 +21,8 @@ pub struct Report {
     pub data_disks: Vec<String>,
     pub usable_workers: UsableWorkers,
     pub blockers: Vec<String>,
+    /// From the API server.
+    pub warnings: Vec<String>,
     /// `None` if it was not analysed.
     pub n_plus_one: Option<NPlusOne>,
     pub notes: Vec<String>,
@@ -174,6 +176,7 @@ impl Report {
                 count(Operation::Delete)
             ),
             section("Blocked by", &self.blockers),
+            section("Warnings", &self.warnings),
             section(
                 "Changes",
                 &self

@@ -18,13 +18,16 @@ use guestcluster_planner::decide::minor_release;
 use guestcluster_planner::desired::InForce;
 use guestcluster_planner::record;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
-use kube::api::{ApiResource, DynamicObject, Patch, PatchParams, PostParams};
+use kube::api::{ApiResource, DynamicObject, PostParams};
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
 use super::source::{Source, value};
 use super::{Command, access};
 use crate::backup::download;
+use crate::output::warn;
+use crate::plan::cost;
+use crate::plan::dry_run::{self, Validation};
 
 const FIRST_ID: u32 = 1;
 
@@ -43,14 +46,10 @@ impl Command<'_> {
             "GuestCluster {origin}/{name} still exists, and a copy would share its credentials"
         );
         let manifest = manifest(&header, source.request, self.options.patch.as_ref())?;
-        let params = PatchParams::apply("kubectl-guestcluster")
-            .validation_strict()
-            .dry_run();
-        let checked = self
-            .clusters()
-            .patch(name, &params, &Patch::Apply(&manifest))
-            .await;
-        checked.context("the GuestCluster would be rejected")?;
+        let checked =
+            dry_run::create(&self.client, &self.namespace, &manifest, Validation::Strict).await;
+        let proposal = checked.context("the GuestCluster would be rejected")?;
+        warn(&cost::text(&self.client, None, &proposal).await);
         if let Some(class) = self.class(&manifest["spec"]).await {
             check_class(&saved_cluster(&header)?.spec, &manifest, &class)?;
         }

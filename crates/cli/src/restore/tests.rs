@@ -126,7 +126,7 @@ async fn dry_runs_and_refusals_write_nothing() {
                 .lock()
                 .unwrap()
                 .iter()
-                .all(|line| line.starts_with("GET"))
+                .all(|line| line.starts_with("GET") || line.contains("dryRun=All"))
         );
     }
 }
@@ -146,7 +146,11 @@ async fn waiting_request_with_an_edit_can_be_cancelled_but_not_replaced() {
     assert!(requests.lock().unwrap().is_empty());
 
     assert_eq!(command.cancel(&guest).await.unwrap(), 5);
-    assert!(requests.lock().unwrap()[0].starts_with("PATCH"));
+    let last = requests.lock().unwrap().pop().unwrap();
+    assert!(
+        last.starts_with("PATCH") && !last.contains("dryRun"),
+        "{last}"
+    );
 
     guest.spec.restore.as_mut().unwrap().revert_patch = None;
     assert_eq!(command.request(&InForce::new(guest)).await.unwrap(), 6);
