@@ -46,7 +46,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: a, cluster: prod, machine: prod-cp-1 }
             exp_annotations:
-              summary: 'The removal or eviction of machine a/prod-cp-1 has taken an hour.'
+              summary: 'The removal, eviction or restart of machine a/prod-cp-1 has taken an hour.'
               description: See the Reconciling and Stalled conditions of its guest for what blocks it.
       - { eval_time: 10m, alertname: GuestFleetRolloutHalted, exp_alerts: [] }
       - eval_time: 20m

@@ -314,6 +314,16 @@ groups:
             A user or the platform halted its VM, and the operator does not start it. Stopping another member can
             cost etcd its quorum. Before you empty another host, run virtctl start {{ $labels.machine }} -n
             {{ $labels.namespace }}.
+      - alert: GuestControllersUnavailable
+        expr: max by (namespace, name) (guestcluster_operator_cluster_concern{concern="ControllersUnavailable"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'kube-scheduler or kube-controller-manager of guest {{ $labels.namespace }}/{{ $labels.name }} holds no Lease.'
+          description: >-
+            New Pods are not scheduled, or not created. See the ControllersAvailable condition. The usual cause is
+            an admission webhook on Leases that hangs, or a component that crashes.
       - alert: GuestControlPlanesShareHost
         expr: |
           max by (namespace, name) (guestcluster_operator_colocated_control_planes) > 0
@@ -424,8 +434,16 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'The removal or eviction of machine {{ $labels.namespace }}/{{ $labels.machine }} has taken an hour.'
+          summary: 'The removal, eviction or restart of machine {{ $labels.namespace }}/{{ $labels.machine }} has taken an hour.'
           description: See the Reconciling and Stalled conditions of its guest for what blocks it.
+      - alert: GuestDrainBlocked
+        expr: max by (namespace, name) (guestcluster_operator_cluster_concern{concern="DrainBlocked"})
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'A drain in guest {{ $labels.namespace }}/{{ $labels.name }} is blocked.'
+          description: Its Stalled condition names the machine, and the PodDisruptionBudget or policy that blocks it.
       - alert: GuestFleetRolloutHalted
         expr: max by (name) (guestcluster_operator_fleet_rollout_info{phase="Halted"})
         for: 15m
