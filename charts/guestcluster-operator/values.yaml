@@ -167,6 +167,9 @@ admission:
   tenants: Enforce
   # Warn of edits of a GuestCluster that destroy data, end credentials or undo hardening.
   warnings: true
+  # Deleting what holds a guest's only copy of data or keys, such as its namespace or a backup key, and
+  # taking a guest back without one of its pools. Audit warns if `warnings` is true, and Enforce refuses.
+  deletions: Audit
   tenantLimits:
     # Highest value of a PriorityClass that a tenant may name. The default is just below that of
     # guest control planes.

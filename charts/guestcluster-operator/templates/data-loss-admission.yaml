@@ -104,6 +104,10 @@ spec:
         variables.kept.filter(name, variables.classHasDisks || size(variables.oldPools[name].machine.?dataDisks.orValue([])) > 0)
     - name: shrunk
       expression: variables.withDisks.filter(name, variables.newSizes[name] < variables.oldSizes[name])
+    - name: elastic
+      expression: >-
+        variables.withDisks.filter(name, variables.newPools[name].?autoscaling.?maxReplicas.hasValue() &&
+        !variables.oldPools[name].?autoscaling.?maxReplicas.hasValue())
     - name: requests
       expression: >-
         [variables.old, variables.new].map(spec, timestamp({{ include "operator.celValue" "spec.rolloutAfter" }}.orValue('1970-01-01T00:00:00Z')))
@@ -135,6 +139,10 @@ spec:
       messageExpression: >-
         'this edit shrinks pool ' + {{ include "operator.celNames" "variables.shrunk" }} +
         ', which deletes machines with any data disks that they have'
+    - expression: size(variables.elastic) == 0
+      messageExpression: >-
+        'this edit autoscales pool ' + {{ include "operator.celNames" "variables.elastic" }} +
+        ', so unneeded machines are deleted with any data disks that they have'
     - expression: size(variables.replaced) == 0
       messageExpression: >-
         'this edit ' + (has(variables.old.classRef) || has(variables.new.classRef) ? 'may replace' : 'replaces') +
@@ -147,7 +155,7 @@ spec:
     - expression: size(variables.pruned) == 0
       messageExpression: >-
         'this edit removes add-on ' + {{ include "operator.celNames" "variables.pruned" }} +
-        ', and pruning deletes its objects with the PVCs that they own'
+        ', and pruning deletes its objects'
     - expression: >-
         variables.new.?restore.?cancel.orValue(true) ||
         variables.new.restore.id == variables.old.?restore.?id.orValue(0) && !variables.old.restore.cancel ||
@@ -162,4 +170,44 @@ spec:
       message: "this edit ends spec.deletion.disks: Retain, so deleting the guest will delete its disks and volumes"
 ---
 {{ include "operator.binding" (dict "root" . "name" $name "mode" "Audit") }}
+---
+# A fleet rollout edits no GuestCluster, so the warning comes with the edit of the class.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $name }}-classes
+  labels:
+    {{- include "operator.labels" . | nindent 4 }}
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [guestcluster.dev]
+        apiVersions: [v1alpha1]
+        resources: [guestclusterclasses]
+        operations: [UPDATE]
+  matchConditions:
+    - name: has-guests
+      expression: oldObject.?status.?guests.orValue(0) > 0
+  variables:
+    - name: old
+      expression: dyn(oldObject.spec)
+    - name: new
+      expression: dyn(object.spec)
+    - name: pools
+      expression: >-
+        [variables.old.?template.?controlPlane.orValue(dyn({})), variables.old.?workerTemplate.orValue(dyn({}))] +
+        variables.old.?sizes.orValue([])
+  validations:
+    - expression: >-
+        !variables.pools.exists(pool, size(pool.?machine.?dataDisks.orValue([])) > 0) ||
+        variables.new.revision == variables.old.revision &&
+        (!has(variables.new.imageRefresh) || variables.new.?imageRefresh == variables.old.?imageRefresh)
+      message: a rollout of this edit may replace the machines of the class's guests, which deletes their data disks
+    - expression: >-
+        !variables.old.?template.?backup.hasValue() || !variables.new.?template.?backup.hasValue() ||
+        variables.new.template.backup.?keep.orValue(12) >= variables.old.template.backup.?keep.orValue(12)
+      message: this edit lowers spec.template.backup.keep, so a rollout deletes the guests' older scheduled backups
+---
+{{ include "operator.binding" (dict "root" . "name" (printf "%s-classes" $name) "mode" "Audit") }}
 {{- end }}

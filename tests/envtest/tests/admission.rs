@@ -9,6 +9,7 @@
 mod classes;
 mod cluster;
 mod data_loss;
+mod deletions;
 mod generated_specs;
 mod ip_families;
 mod kubectl;

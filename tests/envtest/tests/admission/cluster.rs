@@ -167,8 +167,14 @@ impl User {
 
     /// Replaces an object as the administrator, and returns the result with its warnings.
     pub async fn put(&self, path: &str, object: &Value) -> (Value, Vec<String>) {
-        let request = http::Request::put(path).header("Content-Type", "application/json");
+        self.warned("PUT", path, object).await
+    }
+
+    /// Like [`Self::put`], with any method.
+    pub async fn warned(&self, method: &str, path: &str, object: &Value) -> (Value, Vec<String>) {
+        let request = http::Request::builder().method(method).uri(path);
         let request = request
+            .header("Content-Type", "application/json")
             .body(object.to_string().into_bytes().into())
             .unwrap();
         let (head, body) = self.0.send(request).await.unwrap().into_parts();

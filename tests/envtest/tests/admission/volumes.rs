@@ -33,7 +33,7 @@ async fn confines_csi_controller() {
     super::restore::check_halted_vm(&cluster.admin()).await;
 }
 
-fn schemaless_crd(group: &str, version: &str, kind: &str) -> String {
+pub fn schemaless_crd(group: &str, version: &str, kind: &str) -> String {
     let plural = kind.to_lowercase() + "s";
     let schema = json!({ "openAPIV3Schema": { "type": "object", "x-kubernetes-preserve-unknown-fields": true } });
     json!({

@@ -1,0 +1,215 @@
+//! Deletions and take-backs that lose data get a warning, or are refused on request.
+
+use guestcluster_api::labels;
+use serde_json::{Value, json};
+
+use crate::admission::cluster::{Cluster, GUESTS, User, assert_response, eventually, guest};
+use crate::admission::least_privilege::OPERATOR;
+use crate::admission::volumes::schemaless_crd;
+
+const ALLOW: &str = "guestcluster.dev/allow-data-loss";
+const NAMESPACE: &str = "/api/v1/namespaces/tenant-a";
+const SECRETS: &str = "/api/v1/namespaces/tenant-a/secrets";
+const CLAIMS: &str = "/api/v1/namespaces/tenant-a/persistentvolumeclaims";
+const DISKS: &str = "/apis/cdi.kubevirt.io/v1beta1/namespaces/tenant-a/datavolumes";
+const VMS: &str = "/apis/kubevirt.io/v1/namespaces/default/virtualmachines";
+const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+
+/// Returns what each deletion loses, with the object's collection and content.
+fn objects() -> Vec<(&'static str, &'static str, Value)> {
+    let backups = json!({ labels::BACKUP_STORAGE: "true" });
+    let secret = |labels: &Value, key: &str| json!({ "metadata": { "labels": labels }, "stringData": { key: "x" } });
+    let claim = |labels: &Value| {
+        let resources = json!({ "requests": { "storage": "1Gi" } });
+        json!({ "metadata": { "labels": labels }, "spec": { "accessModes": ["ReadWriteOnce"], "resources": resources } })
+    };
+    let disk = |purpose: &str| json!({ "apiVersion": "cdi.kubevirt.io/v1beta1", "kind": "DataVolume", "metadata": { "labels": { labels::DISK: purpose } } });
+    let vm = |metadata: Value| json!({ "apiVersion": "kubevirt.io/v1", "kind": "VirtualMachine", "metadata": metadata });
+    let authority = json!({ labels::SECRET: labels::secret_purpose::AUTHORITY });
+    let of_game_day = json!({ labels::BACKUP_STORAGE: "true", labels::GAMEDAY: "g" });
+    let unmanaged = json!({ "annotations": { labels::UNMANAGED: "true" } });
+    let adopted = json!({ "labels": { labels::ADOPTED: "true" } });
+    let with_disk = |name: &str| {
+        let mut vm = vm(json!({ "labels": { labels::MACHINE: "o" } }));
+        vm["spec"]["template"]["spec"]["volumes"] = json!([{ "dataVolume": { "name": name } }]);
+        vm
+    };
+    vec![
+        // Each object is named after its position.
+        ("of its machine", VMS, with_disk("o0-data-x")),
+        ("ok", VMS, with_disk("o1-root")),
+        ("its key encrypts", SECRETS, secret(&backups, "identity")),
+        ("ok", SECRETS, secret(&backups, "secretKey")),
+        ("ok", SECRETS, secret(&of_game_day, "identity")),
+        ("ok", SECRETS, secret(&Value::Null, "identity")),
+        ("restores need", SECRETS, secret(&authority, "tls.key")),
+        ("the backups on it", CLAIMS, claim(&backups)),
+        (
+            "of a guest",
+            CLAIMS,
+            claim(&json!({ labels::DISK: "etcd" })),
+        ),
+        ("ok", CLAIMS, claim(&Value::Null)),
+        ("of a guest", DISKS, disk("data")),
+        ("of a guest", DISKS, disk(labels::DISK_VOLUME)),
+        ("ok", DISKS, disk(labels::DISK_GOLDEN)),
+        ("of its machine", VMS, vm(unmanaged)),
+        ("of its machine", VMS, vm(adopted)),
+        ("ok", VMS, vm(json!({}))),
+    ]
+}
+
+async fn check_deletion(admin: &User, path: &str, expected: &str) {
+    let options = json!({ "dryRun": ["All"] });
+    let delete = async || admin.send("DELETE", path, &options).await;
+    eventually(expected, delete).await;
+    let allow = json!({ "metadata": { "annotations": { ALLOW: "true" } } });
+    admin.send("PATCH", path, &allow).await.unwrap();
+    assert_response(delete().await, "ok", &json!(path));
+}
+
+/// Returns the warnings of a request that must succeed, as an error for [`eventually`] to match.
+async fn warnings(admin: &User, method: &str, path: &str, body: &Value) -> Result<Value, String> {
+    Err(admin.warned(method, path, body).await.1.concat())
+}
+
+#[tokio::test]
+#[ignore = "needs tools"]
+async fn deleting_the_only_copy_warns_or_is_refused() {
+    let cluster = Cluster::start(&[]).await;
+    cluster.apply(&schemaless_crd("cdi.kubevirt.io", "v1beta1", "DataVolume"));
+    cluster.apply(&schemaless_crd("kubevirt.io", "v1", "VirtualMachine"));
+    cluster.install_chart("admission.enabled=true").await;
+    let (admin, dry_run) = (&cluster.admin(), json!({ "dryRun": ["All"] }));
+    let delete = async || warnings(admin, "DELETE", NAMESPACE, &dry_run).await;
+    eventually("deleting Namespace tenant-a loses any guests", delete).await;
+    class_edits_warn(&cluster).await;
+
+    cluster.install_chart("admission.deletions=Enforce").await;
+    // An error in the CEL then cannot pass for an admission.
+    for policy in ["only-copy", "only-copy-backup-key", "only-copy-take-back"] {
+        cluster.kubectl(&format!(
+            r#"patch validatingadmissionpolicy guestcluster-operator-{policy} -p {{"spec":{{"failurePolicy":"Fail"}}}}"#
+        ));
+    }
+    take_back_needs_every_pool(admin).await;
+    rotation_keeps_the_old_key(admin).await;
+    check_deletion(admin, NAMESPACE, ALLOW).await;
+    let crd = format!("{CRDS}/guestclusters.guestcluster.dev");
+    check_deletion(admin, &crd, "every guest").await;
+    check_deletion(admin, &format!("{CRDS}/datavolumes.cdi.kubevirt.io"), "ok").await;
+    for (number, (expected, collection, mut object)) in objects().into_iter().enumerate() {
+        object["metadata"]["name"] = json!(format!("o{number}"));
+        admin.send("POST", collection, &object).await.unwrap();
+        let path = format!("{collection}/o{number}");
+        if [SECRETS, DISKS].contains(&collection) {
+            let response = cluster.user(OPERATOR).send("DELETE", &path, &dry_run).await;
+            assert_response(response, "ok", &object);
+        }
+        check_deletion(admin, &path, expected).await;
+    }
+}
+
+async fn rotation_keeps_the_old_key(admin: &User) {
+    let [old, new] = ["A", "B"].map(|c| format!("AGE-SECRET-KEY-1{}\n", c.repeat(58)));
+    let metadata = json!({ "name": "key", "labels": { labels::BACKUP_STORAGE: "true" } });
+    let secret = json!({ "metadata": metadata, "stringData": { "identity": old } });
+    admin.send("POST", SECRETS, &secret).await.unwrap();
+    let (path, keys) = (
+        format!("{SECRETS}/key?dryRun=All"),
+        |text: &str| json!({ "stringData": { "identity": text } }),
+    );
+    let mut allowed = keys(&new);
+    allowed["metadata"] = json!({ "annotations": { ALLOW: "true" } });
+    for (patch, expected) in [
+        (keys(&new), "may remove a key"),
+        (json!({ "data": null }), "may remove a key"),
+        (keys(&(new.clone() + &old)), "ok"),
+        (json!({ "stringData": { "other": "x" } }), "ok"),
+        (allowed, "ok"),
+    ] {
+        eventually(expected, async || admin.send("PATCH", &path, &patch).await).await;
+    }
+}
+
+async fn take_back_needs_every_pool(admin: &User) {
+    let labels = json!({
+        labels::SECRET: labels::secret_purpose::USER_DATA, labels::CLUSTER: "old",
+        labels::ROLE: "worker", labels::POOL: "db",
+    });
+    let secret = json!({ "metadata": { "name": "old-db-1-userdata", "labels": labels } });
+    admin.send("POST", SECRETS, &secret).await.unwrap();
+    let with_pool = |name, pool| {
+        guest(
+            name,
+            &json!({ "workers": [{ "name": pool, "replicas": 0 }] }),
+        )
+    };
+    let lacking = with_pool("old", "web");
+    eventually("has pool db", async || {
+        admin.dry_run(GUESTS, &lacking).await
+    })
+    .await;
+    let mut allowed = lacking.clone();
+    allowed["metadata"]["annotations"] = json!({ ALLOW: "true" });
+    for (object, expected) in [
+        (guest("old", &json!({})), "has pool db"),
+        (with_pool("old", "db"), "ok"),
+        (with_pool("other", "web"), "ok"),
+        (allowed, "ok"),
+    ] {
+        assert_response(admin.dry_run(GUESTS, &object).await, expected, &object);
+    }
+}
+
+async fn class_edits_warn(cluster: &Cluster) {
+    let (admin, classes) = (
+        &cluster.admin(),
+        "/apis/guestcluster.dev/v1alpha1/guestclusterclasses",
+    );
+    let disks = json!({ "machine": { "dataDisks": [{ "name": "x" }] } });
+    let (revision, refresh) = (
+        json!({ "revision": "2" }),
+        json!({ "imageRefresh": { "maxAgeDays": 30 } }),
+    );
+    let keep = |count: u32| json!({ "revision": format!("{count}"), "template": { "backup": { "keep": count } } });
+    let sizes = json!({ "sizes": [{ "name": "a", "machine": disks["machine"] }] });
+    let rows = [
+        ("data disks", json!({ "workerTemplate": disks }), &revision),
+        (
+            "data disks",
+            json!({ "template": { "controlPlane": disks } }),
+            &revision,
+        ),
+        ("data disks", sizes.clone(), &refresh),
+        ("", sizes, &json!({ "quota": { "guests": 1 } })),
+        ("", json!({}), &revision),
+        ("older scheduled backups", keep(20), &keep(19)),
+        ("", keep(20), &keep(21)),
+    ];
+    for (number, (expected, before, edit)) in rows.into_iter().enumerate() {
+        let spec = json!({ "revision": "1", "defaultVersion": "v1.36.3", "versions": [{ "version": "v1.36.3" }] });
+        let mut class = json!({
+            "apiVersion": "guestcluster.dev/v1alpha1", "kind": "GuestClusterClass",
+            "metadata": { "name": format!("c{number}") }, "spec": spec,
+        });
+        json_patch::merge(&mut class["spec"], &before);
+        eventually("ok", async || admin.send("POST", classes, &class).await).await;
+        let (path, status) = (
+            format!("{classes}/c{number}"),
+            json!({ "status": { "guests": 1 } }),
+        );
+        let response = admin
+            .send("PATCH", &format!("{path}/status"), &status)
+            .await;
+        let mut class = response.unwrap();
+        json_patch::merge(&mut class["spec"], edit);
+        let path = path + "?dryRun=All";
+        eventually(expected, async || {
+            warnings(admin, "PUT", &path, &class).await
+        })
+        .await;
+        let found = admin.put(&path, &class).await.1;
+        assert_eq!(found.is_empty(), expected.is_empty(), "{edit}: {found:?}");
+    }
+}
