@@ -9,7 +9,7 @@ use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
 use guestcluster_infra::faults::Target;
 use k8s_openapi::api::core::v1::{Node, Pod, Secret};
 use kube::api::ListParams;
-use kube::config::{KubeConfigOptions, Kubeconfig};
+use kube::config::Kubeconfig;
 use kube::{Api, Client, Config, ResourceExt};
 
 use crate::env::TestEnv;
@@ -253,8 +253,7 @@ impl<'a> Cluster<'a> {
     /// Returns the guest's admin client config.
     pub async fn guest_config(&self) -> anyhow::Result<Config> {
         let kubeconfig = self.kubeconfig().await?;
-        let options = KubeConfigOptions::default();
-        let mut config = Config::from_custom_kubeconfig(kubeconfig, &options).await?;
+        let mut config = guestcluster_shell::kubeconfig::resolve(&kubeconfig, None)?;
         config.connect_timeout = Some(Duration::from_secs(3));
         config.read_timeout = Some(Duration::from_secs(10));
         Ok(config)

@@ -76,6 +76,7 @@ pub fn all() -> Vec<Group> {
             })
             .timeout(40),
         Group::new("safety", crate::safety::scenarios),
+        Group::new("lived-in", crate::lived_in::scenarios).timeout(15),
         Group::new("backup", crate::backup::scenarios)
             .prepare(crate::backup::storage::prepare)
             .timeout(20),

@@ -29,6 +29,7 @@ pub mod install;
 mod kubectl;
 pub mod kubevirt;
 pub mod lifecycle;
+mod lived_in;
 pub mod manual;
 mod operations;
 pub mod platform;

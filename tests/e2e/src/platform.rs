@@ -19,6 +19,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(plugin::kubeconfig_and_describe, faults),
         scenario!(plugin::plan_with_class, faults),
         scenario!(plugin::machine::tenant_replaces_and_restarts, faults),
+        scenario!(plugin::machine::restart_leaves_the_rest_alone, faults),
         scenario!(monitoring::dashboards_and_alerts, faults),
         scenario!(gameday::interrupted_gameday_cleans_up, faults),
         scenario!(gameday::gameday_fails_without_load_balancer, faults),
