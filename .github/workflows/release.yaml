@@ -115,7 +115,7 @@ jobs:
           skopeo copy oci-archive:image/node.oci.tar "docker://$base/node:${name##*:}-${GITHUB_REF_NAME#v}"
           helm push dist/guestcluster-operator-*.tgz "oci://$base/charts"
       - name: Create the release
-        run: gh release create "$GITHUB_REF_NAME" dist/* --repo "$GITHUB_REPOSITORY" --verify-tag --notes "See CHANGELOG.md for the upgrade steps."
+        run: gh release create "$GITHUB_REF_NAME" dist/* --repo "$GITHUB_REPOSITORY" --verify-tag --notes "See CHANGELOG.md, and docs/upgrade-notes.md for the upgrade steps."
 
   book:
     runs-on: ubuntu-24.04
