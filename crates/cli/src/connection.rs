@@ -138,7 +138,7 @@ impl Connection {
 }
 
 /// Returns the configuration of the Pod's ServiceAccount, if the plugin runs in a Pod.
-#[allow(clippy::disallowed_methods, reason = "kubectl has no flag for it")]
+#[allow(clippy::disallowed_methods, reason = "there is no flag for it")]
 fn pod_config() -> Option<Config> {
     let mut config = Config::incluster().ok()?;
     let namespace = std::env::var("POD_NAMESPACE").ok();

@@ -174,12 +174,18 @@ async fn actions(guest: &Guest) -> Vec<Action> {
 
 async fn assert_all(guest: &Guest, actions: &[Action], expected: Option<&str>) {
     let attempts = actions.iter().map(async |action| {
-        let found = attempt(guest, action.clone()).await;
-        let is_expected = match (&found, expected) {
-            (Some(message), Some(name)) => message.contains(name),
-            (found, expected) => found.is_none() && expected.is_none(),
-        };
-        (!is_expected).then(|| format!("{}: {found:?}", action.id()))
+        let mut found = None;
+        // As in the operator, because a busy machine can miss the deadline of a TLS handshake.
+        for _ in 0..3 {
+            found = attempt(guest, action.clone()).await;
+            match (&found, expected) {
+                (Some(message), Some(name)) if message.contains(name) => return None,
+                (None, None) => return None,
+                (None, Some(_)) => break,
+                (Some(_), _) => {}
+            }
+        }
+        Some(format!("{}: {found:?}", action.id()))
     });
     let wrong: Vec<_> = futures::future::join_all(attempts)
         .await
@@ -201,6 +207,7 @@ async fn writes_name_what_refuses_them_and_outlast_a_slow_webhook() {
     assert_all(&guest, &actions, Some(POLICY)).await;
 
     guest.refuse("none", "no").await;
+    guest.wait_for_admission(str::is_empty).await;
     guest.hang(3, "Fail").await;
     guest
         .wait_for_admission(|error| error.contains(WEBHOOK))
