@@ -46,7 +46,7 @@ pub(super) fn step(
         return Err(Wait::For(report_blocked(context, plan, machine, cause)));
     }
     let pods = guest.pods.get(&machine.name);
-    let keeps_pods = reason.is_temporary() && pods.into_iter().flatten().any(|pod| pod.standalone);
+    let keeps_pods = pods.into_iter().flatten().any(|pod| stays(pod, reason));
     let pods = pods.map(|pods| to_evict(pods, reason, may_strand(context, timeout)));
     let terminating = pods.iter().flatten().find(|pod| pod.deleting);
     let has_local_traffic = load_balancers::has_local_traffic(machine);
@@ -102,10 +102,14 @@ fn may_strand(context: &Context<'_>, timeout: Option<SignedDuration>) -> bool {
     timeout.is_none() && pools.all(|(pool, range)| range.clamp(u32::MAX) <= pool.replicas)
 }
 
+/// An eviction would delete the Pod for good, while the kubelet starts it again after a restart.
+fn stays(pod: &GuestPod, reason: DisruptionReason) -> bool {
+    pod.standalone && reason == DisruptionReason::Restart
+}
+
 fn to_evict(pods: &[GuestPod], reason: DisruptionReason, may_strand: bool) -> Vec<GuestPod> {
     let mut pods = pods.to_vec();
-    // An eviction would delete them for good, while the kubelet starts them again.
-    pods.retain(|pod| !(pod.standalone && reason.is_temporary()));
+    pods.retain(|pod| !stays(pod, reason));
     let is_blocked = pods
         .iter()
         .any(|pod| pod.refused.is_some() && !pod.deleting);

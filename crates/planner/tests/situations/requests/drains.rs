@@ -156,9 +156,9 @@ fn terminating_pod_is_named() {
 
 #[rstest]
 #[case(restart, false)]
-#[case(drain_host, false)]
+#[case(drain_host, true)]
 #[case(scale_down, true)]
-fn pod_without_a_controller_stays_if_its_node_does(
+fn pod_without_a_controller_stays_in_a_restart(
     #[case] start: fn(&mut World),
     #[case] is_evicted: bool,
 ) {
