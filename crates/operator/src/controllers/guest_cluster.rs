@@ -128,6 +128,7 @@ impl Context {
             self.memories.health.forget(key);
             return Ok(Requeue::OnChange);
         }
+        let began = monotonic();
         let mut observed = Box::pin(self.observe(&scope, state)).await;
         let snapshots = &self.memories.snapshots;
         let loan = observe::infra::add_hosts(&mut observed.infra, &self.stores, snapshots, &scope);
@@ -166,6 +167,9 @@ impl Context {
             status: &status,
             now,
         };
+        if Box::pin(self.defer_to_new_probe(&run, state, began)).await {
+            return Ok(Requeue::After(Duration::ZERO));
+        }
         self.execute_and_report(run, is_invalid, state).await
     }
 

@@ -43,6 +43,11 @@ impl Probes {
         self.quorum_lost = self.leaderless > TOLERATED_FAILURES;
     }
 
+    /// Makes the next probe due if the last one began before `time`, and returns whether it did.
+    pub(crate) fn expire_before(&mut self, time: Instant) -> bool {
+        self.asked.take_if(|asked| *asked < time).is_some()
+    }
+
     /// Returns whether any probe is masking a recent failure.
     pub fn is_unconfirmed(&self) -> bool {
         self.guest.is_unconfirmed() || self.etcd.is_unconfirmed() || self.endpoint.is_unconfirmed()

@@ -41,6 +41,17 @@ fn probes_settled_guest_less_often() {
 }
 
 #[test]
+fn only_a_probe_of_an_earlier_reconcile_expires() {
+    let start = monotonic();
+    let (mut probes, later) = (probes(start, 0), start + Duration::from_secs(1));
+    assert!(!probes.expire_before(start));
+    assert!(!is_due_when_settled(&probes, later));
+    assert!(probes.expire_before(later));
+    assert!(is_due_when_settled(&probes, later));
+    assert!(!probes.expire_before(later), "a guest may have no probe");
+}
+
+#[test]
 fn backs_off_after_failures() {
     let start = monotonic();
     let after = |seconds| start + Duration::from_secs(seconds);
