@@ -4,10 +4,11 @@
 mod reclaim;
 
 use guestcluster_api::GuestCluster;
+use guestcluster_api::requests::Request;
 use guestcluster_api::spec::DiskPolicy;
 use guestcluster_planner::action::Kind;
 use guestcluster_planner::desired::Settings;
-use guestcluster_planner::observed::Predecessor;
+use guestcluster_planner::observed::{GuestPod, Predecessor};
 use guestcluster_planner::pod_ids::PodIds;
 use guestcluster_planner::volumes::{EXPANSION_GATE, HOTPLUG_GATE, controller, guest};
 use guestcluster_planner::{Action, Desired, Observed};
@@ -185,6 +186,24 @@ fn removal_waits_for_volumes_to_detach(
     assert!(seconds.contains(&elapsed(&world)), "{}", elapsed(&world));
     assert!(world.run_until_settled(MAX_TICKS));
     assert!(world.observe().csi.data_volumes.contains_key(VOLUME));
+}
+
+#[test]
+fn restart_waits_only_briefly_for_the_volume_of_a_pod_that_stays() {
+    let mut world = with_attached_volume();
+    world.pods_mut(WORKER).push(GuestPod {
+        name: "debug".to_owned(),
+        standalone: true,
+        ..GuestPod::default()
+    });
+    world.request(Request::Restart, WORKER, true);
+    until_planned(&mut world, |action| {
+        matches!(action, Action::AnnotateNode(_))
+    });
+    let started = world.now();
+    until_planned(&mut world, Action::disruptive);
+    let seconds = world.now().duration_since(started).as_secs();
+    assert!((30..60).contains(&seconds), "{seconds}");
 }
 
 #[test]

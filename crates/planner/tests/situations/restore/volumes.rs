@@ -218,3 +218,16 @@ fn deletion_at_any_time_keeps_retained_volumes(#[case] retain: fn(&mut World)) {
     }
     panic!("the switch does not end");
 }
+
+#[test]
+fn deletion_that_waits_for_a_retained_volume_says_how_to_give_it_up() {
+    let mut world = requested();
+    world.set_reclaim_policy(VOLUMES[0], Some(ReclaimPolicy::Retain));
+    until(&mut world, |world| data(world)[0] == Some("first"));
+    world.delete_cluster();
+    until(&mut world, |world| {
+        let mut holds = world.dry_run().0.holds.into_iter();
+        holds.any(|hold| hold.message.contains("To give one up, annotate"))
+    });
+    assert_eq!(data(&world)[0], Some("first"));
+}

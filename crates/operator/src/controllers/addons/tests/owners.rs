@@ -66,6 +66,7 @@ async fn pruning_keeps_the_owners_of_data() {
     follows_chains_across_pages(&guest).await;
     keeps_the_owner_of_a_namespace(&guest).await;
     ignores_ephemeral_volumes_and_built_in_addons(&guest).await;
+    unreadable_owner_holds_only_its_namespace(&guest).await;
 }
 
 async fn keeps_a_stateful_set_and_what_it_needs(guest: &Fixture) {
@@ -148,4 +149,46 @@ async fn ignores_ephemeral_volumes_and_built_in_addons(guest: &Fixture) {
     guest.create_owned(CLAIMS, "anchor", &path).await;
     guest.sync(&[], "").await;
     assert!(!guest.has("web").await && !guest.has("own").await);
+}
+
+async fn unreadable_owner_holds_only_its_namespace(guest: &Fixture) {
+    let far = "{apiVersion: v1, kind: ConfigMap, metadata: {name: far, namespace: kube-public}}";
+    let (near, far) = (
+        guest.addon("near", &map("near")).await,
+        guest.addon("far", far).await,
+    );
+    guest.sync(&[&near, &far], "").await;
+    let spec = json!({
+        "group": "down.example.com", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1,
+        "service": { "namespace": "default", "name": "missing" },
+    });
+    let service = json!({ "metadata": { "name": "v1.down.example.com" }, "spec": spec });
+    let services = "/apis/apiregistration.k8s.io/v1/apiservices";
+    guest.send("POST", services, service).await;
+    let owner =
+        json!({ "apiVersion": "down.example.com/v1", "kind": "Db", "name": "db", "uid": "db" });
+    let claim = json!({
+        "metadata": { "name": "unknown", "ownerReferences": [owner] },
+        "spec": { "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } },
+    });
+    guest.send("POST", CLAIMS, claim).await;
+    // The aggregator takes a moment to claim the group.
+    let mut attempts = 0..600;
+    let is_down =
+        |error: kube::Error| matches!(error, kube::Error::Api(status) if status.code == 503);
+    while !(guest
+        .0
+        .list_api_group_resources("down.example.com/v1")
+        .await)
+        .is_err_and(is_down)
+    {
+        assert!(attempts.next().is_some(), "the APIService has no effect");
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
+    guest
+        .sync(&[], "ConfigMap default/near is not pruned")
+        .await;
+    assert!(guest.has("near").await);
+    let far = "/api/v1/namespaces/kube-public/configmaps/far";
+    assert_eq!(guest.get(far).await, None);
 }

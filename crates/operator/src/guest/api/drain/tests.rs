@@ -84,3 +84,23 @@ fn drain_patch_is_idempotent_and_reversible() {
         (&json!("remove"), &json!(false))
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn hanging_dry_runs_leave_time_for_the_evictions() {
+    use guestcluster_shell::apply::Writer;
+    use kube::client::Body;
+    use std::time::Duration;
+
+    let service = tower::service_fn(|_: Request<Body>| {
+        std::future::pending::<http::Result<http::Response<Body>>>()
+    });
+    let api = GuestApi {
+        way: crate::guest::api::Connection::Client(Client::new(service, "default")),
+        calls: &Writer::new("test", Duration::from_secs(60)),
+    };
+    let pods = [GuestPod {
+        goes_last: true,
+        ..GuestPod::default()
+    }];
+    assert_eq!(api.next_evictions(&pods).await.unwrap(), pods);
+}
