@@ -167,8 +167,8 @@ impl Context {
             status: &status,
             now,
         };
-        if Box::pin(self.defer_to_new_probe(&run, state, began)).await {
-            return Ok(Requeue::After(Duration::ZERO));
+        if let Some(wait) = Box::pin(self.defer_to_new_probe(&run, state, began)).await {
+            return Ok(Requeue::After(wait));
         }
         self.execute_and_report(run, is_invalid, state).await
     }

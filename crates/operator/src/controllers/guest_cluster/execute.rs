@@ -6,6 +6,7 @@ mod guest_writes;
 mod machine_config;
 mod metadata;
 pub(super) mod objects;
+mod old_probe;
 mod slow_guest;
 #[cfg(test)]
 mod tests;

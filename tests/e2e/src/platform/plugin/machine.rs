@@ -129,9 +129,10 @@ pub async fn restart_leaves_the_rest_alone(env: &TestEnv) -> Result<()> {
     nodes.patch(OLD, &PatchParams::default(), &cordon).await?;
     let budgets = Api::<PodDisruptionBudget>::namespaced(client, "default");
     budgets.delete("web", &DeleteParams::default()).await?;
-    guest
-        .wait_for_message("Reconciling", "False", "Settled", &[])
-        .await?;
+    until("the restart has ended", READY_TIMEOUT, || async {
+        guest.ensure_settled().await.map(Some)
+    })
+    .await?;
     let node = until("the drain has ended", READY_TIMEOUT, || async {
         let node = nodes.get(OLD).await?;
         Ok((!node.annotations().contains_key(NODE_DRAIN)).then_some(node))

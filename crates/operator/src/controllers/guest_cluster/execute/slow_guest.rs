@@ -6,7 +6,7 @@ use guestcluster_planner::action::{Action, Kind};
 use guestcluster_planner::desired::InForce;
 use guestcluster_planner::{Desired, Observed, plan_for_invalid_spec};
 use guestcluster_shell::NamespacedName;
-use guestcluster_shell::clock::{Instant, now};
+use guestcluster_shell::clock::now;
 
 use crate::controllers::guest_cluster::context::Context;
 use crate::controllers::guest_cluster::observe::cached::from_stores;
@@ -35,22 +35,6 @@ impl Context {
         };
         self.apply_slices(&scope, &from_stores(&self.stores, &scope))
             .await
-    }
-
-    /// A settled guest's probe can be most of a minute old, so no work begins on it: since then, a
-    /// member may have failed, or a budget been added. Returns whether to plan again.
-    pub(in crate::controllers::guest_cluster) async fn defer_to_new_probe(
-        &self,
-        run: &Reconcile<'_>,
-        state: &mut ClusterState,
-        began: Instant,
-    ) -> bool {
-        let begins_work = !run.plan.actions.is_empty() && self.memories.is_settled(run.scope.key);
-        let defers = begins_work && state.probes.expire_before(began);
-        if defers {
-            self.apply_slices(run.scope, run.observed).await;
-        }
-        defers
     }
 
     /// Errors are left to the full plan, which repeats the write.

@@ -102,5 +102,6 @@ async fn hanging_dry_runs_leave_time_for_the_evictions() {
         goes_last: true,
         ..GuestPod::default()
     }];
-    assert_eq!(api.next_evictions(&pods).await.unwrap(), pods);
+    let half_an_action = tokio::time::timeout(Duration::from_secs(30), api.next_evictions(&pods));
+    assert_eq!(half_an_action.await.unwrap().unwrap(), pods);
 }
