@@ -26,6 +26,7 @@ mod upgrade;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures::TryFutureExt as _;
 use guestcluster_api::labels;
 use guestcluster_pki::{BOOTSTRAP_TOKEN_NAMESPACE, BOOTSTRAP_TOKEN_SECRET_TYPE, BootstrapToken};
 use guestcluster_planner::observed::{Guest, GuestNode, GuestPod, Probe};
@@ -192,7 +193,7 @@ impl GuestApi<'_> {
             .map_err(|error| Error::Malformed(error.to_string()))?;
         let response = client.request_text(request);
         self.calls
-            .with_timeout("GET /readyz".to_owned(), response)
+            .with_timeout("GET /readyz".to_owned(), response.map_err(failed_checks))
             .await
             .map_err(Error::Guest)
             .map(drop)
@@ -360,6 +361,18 @@ pub(crate) fn dynamic(
     Ok((api, name.to_owned()))
 }
 
+/// A server that is not ready lists all of its checks, which would fill a condition's message.
+fn failed_checks(mut error: kube::Error) -> kube::Error {
+    if let kube::Error::Api(status) = &mut error {
+        let lines = status.message.lines();
+        let failed: Vec<_> = lines.filter_map(|line| line.strip_prefix("[-]")).collect();
+        if !failed.is_empty() {
+            status.message = failed.join(", ");
+        }
+    }
+    error
+}
+
 #[cfg(test)]
 mod tests {
     use kube::client::Body;
@@ -371,14 +384,20 @@ mod tests {
         let (sender, paths) = std::sync::mpsc::channel();
         let service = tower::service_fn(move |request: Request<Body>| {
             sender.send(request.uri().path().to_owned()).unwrap();
-            async { http::Response::builder().status(500).body(Body::empty()) }
+            let checks = b"[+]ping ok\n[-]etcd failed: reason withheld\nreadyz check failed\n";
+            let body = Body::from(checks.to_vec());
+            async { http::Response::builder().status(500).body(body) }
         });
         let api = GuestApi {
             way: Connection::Client(Client::new(service, "default")),
             calls: &Writer::new("test", Duration::from_secs(60)),
         };
         let probe = api.probe(&BTreeSet::new(), &NodeFilter::all()).await;
-        assert!(matches!(probe, Probe::Unreachable(_)));
+        let Probe::Unreachable(cause) = probe else {
+            panic!("the guest counts as ready");
+        };
+        assert!(cause.contains("/readyz: etcd failed"), "{cause}");
+        assert!(!cause.contains("ping"), "{cause}");
         assert_eq!(paths.try_iter().collect::<Vec<_>>(), ["/readyz"]);
     }
 }

@@ -90,7 +90,8 @@ impl World {
         match &*request.path {
             "/readyz" | "/livez" | "/healthz" if serves => Reply::Text(200, "ok".to_owned()),
             "/readyz" | "/livez" | "/healthz" => {
-                Reply::Text(500, "[-]etcd failed: reason withheld\n".to_owned())
+                let checks = "[+]ping ok\n[-]etcd failed: reason withheld\nreadyz check failed\n";
+                Reply::Text(500, checks.to_owned())
             }
             path if !is_admin => {
                 let message = format!("{caller:?} cannot use path {path}");
