@@ -38,7 +38,7 @@ use guestcluster_api::GuestClusterStatus;
 use guestcluster_planner::desired::{Identity, InForce, SpecErrors, promote};
 use guestcluster_planner::{Desired, Observed, Plan, plan, plan_for_invalid_spec, report};
 use guestcluster_shell::NamespacedName;
-use guestcluster_shell::clock::{monotonic, now};
+use guestcluster_shell::clock::{Instant, monotonic, now};
 use guestcluster_shell::queue::Requeue;
 use tracing::{debug, info};
 
@@ -167,10 +167,7 @@ impl Context {
             status: &status,
             now,
         };
-        if let Some(wait) = Box::pin(self.defer_to_new_probe(&run, state, began)).await {
-            return Ok(Requeue::After(wait));
-        }
-        self.execute_and_report(run, is_invalid, state).await
+        self.execute_and_report(run, is_invalid, state, began).await
     }
 
     async fn execute_and_report(
@@ -178,7 +175,11 @@ impl Context {
         run: Reconcile<'_>,
         is_invalid: bool,
         state: &mut ClusterState,
+        began: Instant,
     ) -> Result<Requeue, Error> {
+        if let Some(wait) = Box::pin(self.defer_to_new_probe(&run, state, began)).await {
+            return Ok(Requeue::After(wait));
+        }
         let execution = self.execute(&run, state).await;
         self.memories
             .health
