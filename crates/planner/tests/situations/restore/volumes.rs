@@ -229,5 +229,6 @@ fn deletion_that_waits_for_a_retained_volume_says_how_to_give_it_up() {
         let mut holds = world.dry_run().0.holds.into_iter();
         holds.any(|hold| hold.message.contains("To give one up, annotate"))
     });
-    assert_eq!(data(&world)[0], Some("first"));
+    until(&mut world, |world| world.cluster().is_none());
+    assert_eq!(data(&world)[0], Some("later"));
 }
