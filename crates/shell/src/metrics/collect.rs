@@ -8,13 +8,15 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 
-type Labels = Vec<(&'static str, String)>;
-
-/// A gauge family.
-#[derive(Debug)]
+/// A gauge family. Its labels share one buffer, because a large fleet has 100,000 of them.
+#[derive(Debug, Default)]
 struct Gauges {
     help: &'static str,
-    values: Vec<(Labels, f64)>,
+    /// Each series' number of labels, and its value.
+    values: Vec<(usize, f64)>,
+    /// Each label's key, and the length of its value in `text`.
+    labels: Vec<(&'static str, usize)>,
+    text: String,
 }
 
 /// Collects the gauges of one scrape.
@@ -36,22 +38,27 @@ impl Sink<'_> {
         labels: &[(&'static str, &str)],
         value: f64,
     ) {
-        let labels = labels
-            .iter()
-            .map(|&(key, value)| (key, value.to_owned()))
-            .collect();
         let gauges = self.families.entry(name).or_insert(Gauges {
             help,
-            values: Vec::new(),
+            ..Gauges::default()
         });
-        gauges.values.push((labels, value));
+        for (key, value) in labels {
+            gauges.labels.push((key, value.len()));
+            gauges.text.push_str(value);
+        }
+        gauges.values.push((labels.len(), value));
     }
 
     fn encode(self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        for (name, Gauges { help, values }) in self.families {
-            let name = format!("{}_{name}", self.prefix);
+        for (name, gauges) in self.families {
+            let (name, help) = (format!("{}_{name}", self.prefix), gauges.help);
             let mut family = encoder.encode_descriptor(&name, help, None, MetricType::Gauge)?;
-            for (labels, value) in values {
+            let mut all = gauges.labels.iter().scan(0, |end, &(key, length)| {
+                *end += length;
+                Some((key, &gauges.text[*end - length..*end]))
+            });
+            for (count, value) in gauges.values {
+                let labels: Vec<_> = all.by_ref().take(count).collect();
                 ConstGauge::new(value).encode(family.encode_family(&labels)?)?;
             }
         }
