@@ -24,6 +24,8 @@ pub(super) fn new(config: &Config) -> kube::Result<Transport> {
     let tls = Tls::new(config)?;
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
+    // Otherwise the first request can wait 40 ms for the handshake to be acknowledged.
+    tcp.set_nodelay(true);
     let direct = tls.wrap(tcp);
     let Some(url) = &config.proxy_url else {
         return Ok(pooled(with_timeouts(direct, config)));
