@@ -17,6 +17,9 @@ logLevel: info
 # How long a machine may be unhealthy before it is replaced, such as 90s, 5m or 1h.
 unhealthyAfter: 5m
 
+# How often each guest's etcd latency and Node pressure are read: 30s to 10m, or 0s for never.
+guestMetricsInterval: 5m
+
 # Additional CIDRs of the infrastructure cluster. Guests with overlapping CIDRs are rejected.
 # ServiceCIDR objects and Node podCIDRs are detected automatically; list any others here, such as the
 # Pod CIDR of a CNI with its own IPAM.

@@ -52,6 +52,9 @@ spec:
           args:
             - --log-level={{ .Values.logLevel }}
             - --unhealthy-after={{ .Values.unhealthyAfter }}
+            {{- if ne (.Values.guestMetricsInterval | default "5m") "5m" }}
+            - --guest-metrics-interval={{ .Values.guestMetricsInterval }}
+            {{- end }}
             {{- if .Values.capkProvider.enabled }}
             - --capk-provider
             {{- end }}

@@ -8,6 +8,7 @@ pub(crate) mod baking;
 pub mod capi;
 pub(crate) mod class;
 pub mod guest_cluster;
+pub(crate) mod guest_metrics;
 pub mod host_maintenance;
 
 pub use crate::writes::{failed_writes, leader};

@@ -2,3 +2,4 @@
 
 pub(crate) mod addons;
 pub(crate) mod bakes;
+pub(crate) mod guest_metrics;

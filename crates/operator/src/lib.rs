@@ -18,6 +18,7 @@ pub mod n_plus_one;
 pub mod secrets;
 pub mod snapshot;
 pub mod startup;
+mod task;
 mod timing;
 mod warning_events;
 mod writes;

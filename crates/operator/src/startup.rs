@@ -35,7 +35,7 @@ use crate::cache::capi_machines::CapiMachines;
 use crate::cache::sync::{SyncGate, wait_for_sync};
 use crate::controllers::guest_cluster::state::ClusterStates;
 use crate::controllers::guest_cluster::{Context, etcd};
-use crate::controllers::{addons, backup, baking, capi, class, host_maintenance};
+use crate::controllers::{addons, backup, baking, capi, class, guest_metrics, host_maintenance};
 use crate::guest::client_cache::ClientCache;
 use crate::n_plus_one::Analyzer;
 use crate::secrets::SecretReader;
@@ -225,10 +225,16 @@ async fn run_controllers(
             capi::serve(config, &diagnostics.health, shutdown).await;
         }
     };
+    let readings = guest_metrics::Context {
+        clients: &context.doors,
+        targets: &context.memories.metric_targets,
+        interval: args.guest_metrics_interval,
+    };
     info!("starting controllers");
     let cancelled = tokio::join!(
         clusters.run(shutdown, reconcile_cluster),
         maintenances.run(shutdown, reconcile_maintenance),
+        guest_metrics::run(readings, &diagnostics.metrics, shutdown),
         provider
     );
     let (clusters, maintenances) = (cancelled.0.len(), cancelled.1.len());

@@ -26,7 +26,7 @@ pub fn handle(
         return Reply::Json(200, status(etcd, local));
     }
     if path == "/metrics" {
-        return Reply::Text(200, peer_metrics(etcd, local, env));
+        return Reply::Text(200, crate::metrics::etcd(peer_metrics(etcd, local, env)));
     }
     let outcome = if local.learner {
         Err(UNSUPPORTED_FOR_LEARNER)

@@ -23,6 +23,7 @@ pub mod etcd;
 pub mod gateway;
 pub mod guest;
 pub mod interceptor;
+mod metrics;
 pub mod network;
 pub mod objects;
 pub mod reply;

@@ -181,9 +181,9 @@ impl Context {
             return Ok(Requeue::After(wait));
         }
         let execution = self.execute(&run, state).await;
-        self.memories
-            .health
-            .record(&self.stores, &run, &state.failed_writes);
+        self.memories.health.record(&self.stores, &run, state);
+        let targets = targets::for_metrics(run.scope, run.observed);
+        self.memories.metric_targets.set(run.scope.key, targets);
         let requeue = requeue(&run, &execution);
         let requeue = execution.retry.into_iter().fold(requeue, sooner);
         self.memories

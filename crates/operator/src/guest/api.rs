@@ -32,6 +32,7 @@ use guestcluster_pki::{BOOTSTRAP_TOKEN_NAMESPACE, BOOTSTRAP_TOKEN_SECRET_TYPE, B
 use guestcluster_planner::observed::{Guest, GuestNode, GuestPod, Probe};
 use guestcluster_planner::render;
 use guestcluster_shell::apply::Writer;
+use guestcluster_shell::clock::monotonic;
 use http::Request;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::apps::v1::DaemonSet;
@@ -104,10 +105,19 @@ impl GuestApi<'_> {
         known_tokens: &BTreeSet<String>,
         filter: &NodeFilter,
     ) -> Probe<Guest> {
+        self.timed_probe(known_tokens, filter).await.0
+    }
+
+    /// Also returns how long `/readyz` took, which does not depend on the guest's size.
+    pub(crate) async fn timed_probe(
+        &self,
+        known_tokens: &BTreeSet<String>,
+        filter: &NodeFilter,
+    ) -> (Probe<Guest>, Option<Duration>) {
         // Boxed because the future is large.
         match with_probe_timeout(Box::pin(self.read_state(known_tokens, filter))).await {
-            Ok(guest) => Probe::Known(guest),
-            Err(error) => Probe::Unreachable(error.explain()),
+            Ok((guest, latency)) => (Probe::Known(guest), Some(latency)),
+            Err(error) => (Probe::Unreachable(error.explain()), None),
         }
     }
 
@@ -157,10 +167,12 @@ impl GuestApi<'_> {
         &self,
         known_tokens: &BTreeSet<String>,
         filter: &NodeFilter,
-    ) -> Result<Guest, Error> {
+    ) -> Result<(Guest, Duration), Error> {
         let client = self.client().await?;
         // One request at a time, because each concurrent one costs both sides a TLS handshake.
+        let started = monotonic();
         self.ready(&client).await?;
+        let latency = monotonic().saturating_duration_since(started);
         let nodes = self.nodes(&client, filter).await?;
         let tokens = self.tokens(&client, known_tokens).await?;
         let cni = self.cni(&client).await?;
@@ -171,7 +183,7 @@ impl GuestApi<'_> {
         let kube_proxy = self.kube_proxy(&client).await?;
         let nodes = self.with_drain_blockers(&client, nodes, filter).await;
         let pods = self.pods_to_evict(&client, &nodes, filter).await?;
-        Ok(Guest {
+        let guest = Guest {
             nodes,
             tokens,
             cni,
@@ -184,7 +196,8 @@ impl GuestApi<'_> {
             addons,
             kube_proxy,
             pods,
-        })
+        };
+        Ok((guest, latency))
     }
 
     async fn ready(&self, client: &Client) -> Result<(), Error> {

@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use base64::Engine;
@@ -76,11 +76,12 @@ struct CachedClient {
     last_used: Instant,
 }
 
-/// Caches guest clients and their credentials.
+/// Caches guest clients and their credentials. Clones share them.
+#[derive(Clone)]
 pub struct ClientCache {
     secrets: SecretReader,
-    identities: Mutex<BTreeMap<(NamespacedName, CaKind), Identity>>,
-    clients: Mutex<BTreeMap<ClientKey, CachedClient>>,
+    identities: Arc<Mutex<BTreeMap<(NamespacedName, CaKind), Identity>>>,
+    clients: Arc<Mutex<BTreeMap<ClientKey, CachedClient>>>,
 }
 
 impl std::fmt::Debug for ClientCache {
@@ -96,8 +97,8 @@ impl ClientCache {
     pub fn new(secrets: SecretReader) -> Self {
         Self {
             secrets,
-            identities: Mutex::default(),
-            clients: Mutex::default(),
+            identities: Arc::default(),
+            clients: Arc::default(),
         }
     }
 
@@ -315,7 +316,7 @@ async fn handshake(
     let stream = tokio::net::TcpStream::connect(&*addresses)
         .await
         .map_err(|error| connection_error(&error))?;
-    let connector = tokio_rustls::TlsConnector::from(std::sync::Arc::new(config));
+    let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
     let tls = connector
         .connect(name, stream)
         .await

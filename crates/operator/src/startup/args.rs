@@ -5,6 +5,7 @@ pub mod proxy;
 
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
+use std::time::Duration;
 
 use clap::{ArgAction, Parser, ValueEnum};
 use guestcluster_planner::cidr::Cidr;
@@ -43,6 +44,10 @@ pub struct Args {
     /// How long a machine may be unhealthy before it is replaced, such as 5m or 90s.
     #[arg(long, value_name = "DURATION", default_value = "5m")]
     pub unhealthy_after: SignedDuration,
+
+    /// How often each guest's etcd latency and Node pressure are read: 30s to 10m, or 0s for never.
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = metrics_interval)]
+    pub guest_metrics_interval: Duration,
 
     /// Act as Cluster API's KubeVirt infrastructure provider. The CAPK controller manager must not
     /// be running.
@@ -162,6 +167,14 @@ pub struct Args {
     pub command: Option<crate::controllers::backup::subcommands::Command>,
 }
 
+/// etcd times its peers every 30 s, and the alerts need several readings in half an hour.
+fn metrics_interval(text: &str) -> Result<Duration, &'static str> {
+    (text.parse().ok())
+        .filter(|time: &SignedDuration| time.is_zero() || (30..=600).contains(&time.as_secs()))
+        .map(SignedDuration::unsigned_abs)
+        .ok_or("expected a duration from 30s to 10m, or 0s")
+}
+
 fn annotation_pattern(text: &str) -> Result<String, &'static str> {
     let key = text.strip_suffix('*').unwrap_or(text);
     if text.is_empty()
@@ -216,6 +229,13 @@ mod tests {
         for text in ["", "*.example.com/a", "a,b", "a=b"] {
             assert!(annotation_pattern(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn metrics_interval_is_bounded_or_zero() {
+        let seconds = |text| metrics_interval(text).ok().map(|time| time.as_secs());
+        assert_eq!(["0s", "30s", "10m"].map(seconds), [0, 30, 600].map(Some));
+        assert_eq!(["1ms", "29s", "11m", "-5m", "5"].map(seconds), [None; 5]);
     }
 
     #[test]

@@ -41,7 +41,7 @@ const PLANNER: Layers = Layers {
 const OPERATOR: Layers = Layers {
     sources: "crates/operator/src",
     ranks: &[
-        &["error", "json_pointer", "mutex", "timing"],
+        &["error", "json_pointer", "mutex", "task", "timing"],
         &[
             "capk_detection",
             "infra_api",

@@ -101,6 +101,9 @@ impl World {
                 let reply = Reply::error(500, "", "etcdserver: request timed out");
                 Reply::Delayed(NO_LEADER_TIMEOUT, Box::new(reply))
             }
+            path if path.ends_with("/proxy/stats/summary") => {
+                Reply::Text(200, crate::metrics::summary())
+            }
             _ => {
                 let reply = guest.objects.handle(request);
                 if reply.status() == Some(405) {

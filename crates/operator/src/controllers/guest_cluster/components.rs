@@ -15,11 +15,12 @@ use tokio::task::JoinHandle;
 use super::guest_clients::GuestClients;
 use super::scope::Scope;
 use super::targets::api_client_key;
-use crate::guest::api::GuestApi;
 use crate::guest::api::dry_run::{self, Symptom};
 use crate::guest::api::leases::CONTROLLERS;
+use crate::guest::api::{Connection, GuestApi};
 use crate::guest::client_cache::ClientKey;
 use crate::guest::patient::CALL_TIMEOUT;
+use crate::task::on_worker;
 
 const READ_INTERVAL: Duration = Duration::from_secs(10);
 /// A symptom that lasts this long is no ordinary boot or shutdown.
@@ -46,16 +47,26 @@ impl Watch {
         is_open.then_some(READ_INTERVAL)
     }
 
-    async fn read(&mut self, guest: GuestApi<'_>, scope: &Scope<'_>) {
+    async fn read(&mut self, guests: GuestClients<'_>, target: ClientKey, scope: &Scope<'_>) {
         let settings = &scope.desired.control_plane;
-        let flags = [&settings.controller_manager, &settings.scheduler].map(|own| &own.extra_args);
+        let used = [&settings.controller_manager, &settings.scheduler]
+            .map(|own| leases::is_used(&own.extra_args));
+        let (clients, calls) = (guests.cache.clone(), guests.calls.clone());
+        let reads = on_worker(async move {
+            let (way, calls) = (Connection::Door(&clients, &target), &calls);
+            let (guest, mut leases) = (GuestApi { way, calls }, Vec::new());
+            for (name, is_used) in CONTROLLERS.into_iter().zip(used) {
+                leases.push(if is_used {
+                    guest.lease(name).await
+                } else {
+                    Ok(None)
+                });
+            }
+            (leases, guest.etcd_pods().await)
+        });
+        let (leases, etcd_pods) = reads.await;
         let mut verdicts = Vec::new();
-        for ((name, flags), renewals) in CONTROLLERS.into_iter().zip(flags).zip(&mut self.leases) {
-            let lease = if leases::is_used(flags) {
-                guest.lease(name).await
-            } else {
-                Ok(None)
-            };
+        for ((name, lease), renewals) in CONTROLLERS.into_iter().zip(leases).zip(&mut self.leases) {
             let is_stale = lease.map(|lease| renewals.is_stale(lease.as_ref(), monotonic(), now()));
             verdicts.push(
                 is_stale
@@ -67,7 +78,7 @@ impl Watch {
         if let Some(names) = verdicts.into_iter().collect::<Option<Vec<_>>>() {
             self.found.leaderless = Some(names.into_iter().flatten().collect());
         }
-        if let Ok(nodes) = guest.etcd_pods().await {
+        if let Ok(nodes) = etcd_pods {
             self.found.etcd_pods = Some(nodes);
         }
     }
@@ -126,7 +137,7 @@ pub(super) async fn observe(
         .read
         .is_none_or(|at| monotonic() >= at + READ_INTERVAL)
     {
-        let read = Box::pin(watch.read(guests.api(&target), scope));
+        let read = Box::pin(watch.read(guests, target.clone(), scope));
         guests.states.await_guest(scope.key, read).await;
         watch.read = Some(monotonic());
     }

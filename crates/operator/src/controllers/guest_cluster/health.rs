@@ -1,5 +1,6 @@
 //! Keeps what each reconcile learns about service levels, and exports it as gauges.
 
+mod control_plane;
 mod nodes;
 
 use std::collections::BTreeMap;
@@ -17,9 +18,10 @@ use guestcluster_shell::metrics::Sink;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::scope::Reconcile;
+use super::state::ClusterState;
 use crate::cache::stores::Stores;
 use crate::mutex::lock;
-use crate::writes::failed_writes::FailedWrites;
+use control_plane::ControlPlane;
 use nodes::NotReadyNode;
 
 /// Guests are probed about once a minute. Results older than this are unknown.
@@ -51,6 +53,7 @@ impl Outage {
 struct Report {
     at: Instant,
     api_up: Option<bool>,
+    control_plane: ControlPlane,
     outage: Option<Outage>,
     nodes: Vec<NotReadyNode>,
     /// Each paused VM by name, with the event that names its volume.
@@ -63,9 +66,9 @@ struct Report {
 pub(crate) struct Reports(Arc<Mutex<BTreeMap<NamespacedName, Report>>>);
 
 impl Reports {
-    pub(super) fn record(&self, stores: &Stores, run: &Reconcile<'_>, writes: &FailedWrites) {
+    pub(super) fn record(&self, stores: &Stores, run: &Reconcile<'_>, state: &ClusterState) {
         let key = run.scope.key;
-        let outage = if writes.has_outage() {
+        let outage = if state.failed_writes.has_outage() {
             Some(Outage::WritesFailing)
         } else {
             has_ignored_vm(run.observed, run.now).then_some(Outage::KubeVirtUnresponsive)
@@ -74,6 +77,7 @@ impl Reports {
             at: monotonic(),
             api_up: api_up(run.observed, run.status)
                 .filter(|_| !run.scope.desired.identity.deleting),
+            control_plane: ControlPlane::new(run.observed, state.probes.readyz),
             outage,
             nodes: nodes::not_ready(run.observed, run.status)
                 .map(|name| NotReadyNode::new(stores, run.observed, key, name))
@@ -117,6 +121,7 @@ impl Reports {
                 let help = "Whether a guest's API answered the last probe (1 or 0)";
                 sink.gauge("guest_api_up", help, &[namespace, name], up.into());
             }
+            report.control_plane.gauges(sink, key);
             for node in &report.nodes {
                 node.gauge(sink, key);
             }
@@ -261,6 +266,7 @@ mod tests {
         let report = Report {
             at,
             api_up: Some(true),
+            control_plane: ControlPlane::default(),
             outage: None,
             nodes: Vec::new(),
             stopped: Vec::new(),

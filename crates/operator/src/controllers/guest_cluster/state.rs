@@ -18,6 +18,7 @@ pub use super::etcd::tasks::EtcdTasks;
 use crate::guest::host_monitor::HostMonitor;
 use crate::handoff::addons::AddonSyncs;
 use crate::handoff::bakes::Bakes;
+use crate::handoff::guest_metrics::MetricTargets;
 use crate::mutex::lock;
 use crate::timing::DENIAL_TTL;
 use crate::warning_events::RecentWarnings;
@@ -195,6 +196,7 @@ pub struct ClusterStates {
     pub(super) admission: Arc<tokio::sync::Mutex<()>>,
     pub(crate) addons: AddonSyncs,
     pub(crate) bakes: Bakes,
+    pub(crate) metric_targets: MetricTargets,
     pub(super) snapshots: crate::cache::host_snapshots::HostSnapshots,
     /// Lets watches on guests request a reconcile.
     pub(super) queue: Option<Queue<NamespacedName>>,
@@ -262,6 +264,7 @@ impl ClusterStates {
     pub fn forget(&self, cluster: &NamespacedName) {
         self.hosts.forget(cluster);
         self.addons.request(cluster, None);
+        self.metric_targets.set(cluster, None);
         self.health.forget(cluster);
         let mut shared = lock(&self.shared);
         shared.states.remove(cluster);

@@ -12,9 +12,10 @@ use guestcluster_shell::NamespacedName;
 
 use super::scope::{Reconcile, Scope};
 use crate::error::Error;
-use crate::guest::addresses::{base_client_key, control_plane_addresses};
+use crate::guest::addresses::{base_client_key, control_plane_addresses, etcd_endpoints};
 use crate::guest::client_cache::ClientKey;
 use crate::guest::host_monitor::Backend;
+use crate::handoff::guest_metrics::Targets;
 
 /// kubeadm includes this SAN in every API server certificate.
 pub(super) const API_SERVER_SAN: &str = "kubernetes";
@@ -91,6 +92,25 @@ pub(super) fn machine_client_keys(
         (name.clone(), target)
     });
     targets.collect()
+}
+
+/// Targets the running etcd members and the Ready Nodes of our machines.
+pub(super) fn for_metrics(scope: &Scope<'_>, observed: &Observed) -> Option<Targets> {
+    let members = etcd_endpoints(scope.key, observed);
+    let nodes = observed
+        .guest
+        .known()
+        .into_iter()
+        .flat_map(|guest| &guest.nodes);
+    let nodes = nodes.filter(|(name, node)| node.ready && observed.vms.contains_key(*name));
+    (scope.is_initialised() && !members.is_empty()).then(|| Targets {
+        members: members
+            .into_iter()
+            .map(|(name, member)| (name, member.door))
+            .collect(),
+        api: api_client_key(scope, observed),
+        nodes: nodes.map(|(name, _)| name.clone()).collect(),
+    })
 }
 
 /// Like [`api_client_key`], for a write.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use futures::stream::{BoxStream, StreamExt as _};
 use guestcluster_api::GuestCluster;
 use guestcluster_envtest::Server;
@@ -93,6 +93,8 @@ pub(super) async fn measure(
     let process = Process::new(child.id().context("the operator has exited")?);
     statuses.settle().await;
     statuses.print("started");
+    let series = wait_for_readings(&mut statuses).await?;
+    println!("  the operator exports {series} series");
 
     let (cpu, writes, started) = (process.cpu_seconds()?, statuses.writes, Instant::now());
     let scrapes = async {
@@ -129,6 +131,26 @@ pub(super) async fn measure(
     record("failure_longest_seconds", failed.elapsed().as_secs_f64());
     record("failure_peak_mib", process.mib("VmHWM")?);
     Ok(child.kill().await?)
+}
+
+/// Waits until every machine has its latencies and pressure, and returns the number of all series.
+async fn wait_for_readings(statuses: &mut Statuses) -> Result<usize> {
+    let deadline = Instant::now() + 2 * TIMEOUT;
+    loop {
+        let text = scrape(ADDRESS).await?;
+        let count = |name: &str| text.matches(&format!("_{name}{{")).count();
+        let found = ["etcd_wal_fsync_p99_seconds", "node_pressure_ratio"].map(count);
+        let expected = [3, 6 * 3].map(|each| each * statuses.guests.len());
+        // A baseline may take no readings.
+        if found == expected || count("guest_api_latency_seconds") == 0 {
+            return Ok(text.lines().filter(|line| !line.starts_with('#')).count());
+        }
+        ensure!(
+            Instant::now() < deadline,
+            "{found:?} series of {expected:?}"
+        );
+        statuses.follow(SCRAPE_INTERVAL, |_| false).await;
+    }
 }
 
 fn start(server: &Server, operator: &Path) -> std::io::Result<tokio::process::Child> {

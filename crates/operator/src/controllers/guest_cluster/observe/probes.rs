@@ -1,6 +1,7 @@
 //! Probes a guest's API server, etcd and endpoint, with caching and backoff.
 
-use std::collections::BTreeSet;
+mod requests;
+
 use std::time::Duration;
 
 use guestcluster_planner::hibernation::has_stopped_vm;
@@ -13,9 +14,10 @@ use super::certificates::certificates;
 use crate::controllers::guest_cluster::guest_clients::GuestClients;
 use crate::controllers::guest_cluster::scope::Scope;
 use crate::controllers::guest_cluster::state::{ClusterState, Probes, TOLERATED_FAILURES};
-use crate::controllers::guest_cluster::targets::{api_client_key, external_client_key};
-use crate::guest::addresses::{control_plane_addresses, etcd_endpoints, is_control_plane};
-use crate::guest::api::{EVICTION_RETRY, NodeFilter};
+use crate::guest::addresses::{control_plane_addresses, is_control_plane};
+use crate::guest::api::EVICTION_RETRY;
+use crate::task::on_worker;
+use requests::Requests;
 
 /// Probe interval while work is in progress.
 const ACTIVE_INTERVAL: Duration = Duration::from_millis(400);
@@ -57,32 +59,30 @@ pub(super) async fn probe(
         let expects_health = settled
             && observed.unreachable.is_empty()
             && !has_unhealthy_member(&probes.etcd.answer);
-        let latency = &mut probes.latency;
-        let results = futures::future::join4(
-            timeout(limit, async {
-                let guest = probe_api(guests, scope, observed).await;
-                if guest.known().is_some() {
-                    latency.record(monotonic().saturating_duration_since(time), settled, now());
-                }
-                guest
-            }),
-            timeout(
-                limit,
-                confirmed(expects_health, || probe_etcd(guests, scope, observed)),
-            ),
-            timeout(limit, probe_init(guests, scope, observed, init_finished)),
-            timeout(limit, probe_endpoint(guests, scope, observed, initialised)),
-        );
-        let (guest, etcd, finished, endpoint) = Box::pin(results).await;
-        let guest = guest.unwrap_or_else(|_| no_response());
+        let requests = Requests::new(guests, scope, observed);
+        let results = on_worker(async move {
+            let api = async { (requests.api().await, monotonic()) };
+            let results = futures::future::join4(
+                timeout(limit, api),
+                timeout(limit, confirmed(expects_health, || requests.etcd())),
+                timeout(limit, async { init_finished || requests.init().await }),
+                timeout(limit, requests.endpoint()),
+            );
+            Box::pin(results).await
+        });
+        let (guest, etcd, finished, endpoint) = results.await;
+        let ((guest, readyz), ended) = guest.unwrap_or_else(|_| ((no_response(), None), time));
+        if guest.known().is_some() {
+            let elapsed = ended.saturating_duration_since(time);
+            probes.latency.record(elapsed, settled, now());
+        }
         let (etcd, quorum_lost) = etcd.unwrap_or_else(|_| (no_response(), false));
-        let finished = finished.unwrap_or(init_finished);
-        let endpoint = endpoint.unwrap_or_default();
+        probes.readyz = readyz;
         probes.asked = Some(time);
         probes.duration = monotonic().saturating_duration_since(time);
-        probes.init_finished = finished;
+        probes.init_finished = finished.unwrap_or(init_finished);
         // The endpoint probe is meaningless if the guest itself is unreachable.
-        let endpoint = guest.known().map_or(Probe::NotAsked, |_| endpoint);
+        let endpoint = guest.known().and(endpoint.ok()).unwrap_or_default();
         probes.endpoint.record(endpoint);
         probes.guest.record(guest);
         probes.etcd.record(etcd);
@@ -113,67 +113,6 @@ fn report(state: &ClusterState, observed: &mut Observed, initialised: bool, time
         pod.refused = denial.map(|denial| denial.why.clone());
         pod.due = denial.is_none_or(|r| time.saturating_duration_since(r.at) >= EVICTION_RETRY);
     }
-}
-
-async fn probe_api(
-    guests: GuestClients<'_>,
-    scope: &Scope<'_>,
-    observed: &Observed,
-) -> Probe<guestcluster_planner::observed::Guest> {
-    let Some(target) = api_client_key(scope, observed) else {
-        return Probe::NotAsked;
-    };
-    let guest = guests.api(&target);
-    let tokens: BTreeSet<String> = observed
-        .secrets
-        .values()
-        .filter_map(|secret| secret.token_id.clone())
-        .collect();
-    guest.probe(&tokens, &node_filter(scope, observed)).await
-}
-
-/// Dials the address that users and workers use. All other probes bypass the load balancer.
-async fn probe_endpoint(
-    guests: GuestClients<'_>,
-    scope: &Scope<'_>,
-    observed: &Observed,
-    initialised: bool,
-) -> Probe<()> {
-    let Some(target) = external_client_key(scope, observed).filter(|_| initialised) else {
-        return Probe::NotAsked;
-    };
-    match guests.cache.check_endpoint(&target).await {
-        Ok(()) => Probe::Known(()),
-        Err(error) => Probe::Unreachable(error.explain()),
-    }
-}
-
-/// Checks whether `kubeadm init` has finished, unless that is already known.
-async fn probe_init(
-    guests: GuestClients<'_>,
-    scope: &Scope<'_>,
-    observed: &Observed,
-    init_finished: bool,
-) -> bool {
-    match api_client_key(scope, observed).filter(|_| !init_finished) {
-        Some(target) if !scope.desired.kube_proxy => guests.api(&target).has_dns_service().await,
-        Some(target) => guests.api(&target).has_finished_init().await,
-        None => init_finished,
-    }
-}
-
-async fn probe_etcd(
-    guests: GuestClients<'_>,
-    scope: &Scope<'_>,
-    observed: &Observed,
-) -> (Probe<Etcd>, bool) {
-    let members = etcd_endpoints(scope.key, observed);
-    let etcd = guests.etcd(&members);
-    let (mut result, quorum_lost) = etcd.observe().await;
-    if let (Probe::Known(state), false) = (&mut result, observed.unreachable.is_empty()) {
-        etcd.mark_disconnected(state).await;
-    }
-    (result, quorum_lost)
 }
 
 /// A busy operator can miss one response of a healthy member, which must not flap status. Asks
@@ -222,23 +161,6 @@ fn should_probe(scope: &Scope<'_>, observed: &Observed) -> bool {
 fn has_ready_control_plane(observed: &Observed) -> bool {
     let mut vms = observed.vms.values();
     vms.any(|vm| vm.ready && is_control_plane(&vm.meta))
-}
-
-/// Includes the machines in status, because a machine whose VM was deleted is still drained.
-fn node_filter(scope: &Scope<'_>, observed: &Observed) -> NodeFilter {
-    let recorded = scope
-        .cluster
-        .status
-        .iter()
-        .flat_map(guestcluster_planner::machines::recorded);
-    let names = recorded
-        .map(|machine| &machine.name)
-        .chain(observed.vms.keys());
-    NodeFilter {
-        all: false,
-        names: names.cloned().collect(),
-        prefix: Some(format!("{}-", scope.key.name)),
-    }
 }
 
 /// Returns whether to probe again. Failures back off, because each costs a timeout.

@@ -29,6 +29,8 @@ pub struct Probes {
     pub duration: Duration,
     /// How long the guest API probes take.
     pub latency: guestcluster_planner::latency::Latency,
+    /// How long `/readyz` took in the last probe, if it passed.
+    pub readyz: Option<Duration>,
 }
 
 impl Probes {
