@@ -130,35 +130,6 @@ groups:
             All non-idle threads of this VM stalled on I/O {{ $value | humanizePercentage }} of the time. If other
             VMs on the same host or StorageClass also stall, the storage is overloaded: move some of them. Otherwise
             give this VM a faster StorageClass.
-      - alert: EtcdSyncSlow
-        expr: |
-          histogram_quantile(0.99,
-            sum by (namespace, cluster, job, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m]))
-          ) > 0.1
-        for: 10m
-        labels:
-          severity: warning
-        annotations:
-          summary: 'etcd member {{ $labels.instance }} of {{ or $labels.cluster $labels.job }} has slow WAL fsyncs.'
-          description: >-
-            The 99th percentile WAL fsync latency of etcd member {{ $labels.instance }} of
-            {{ or $labels.cluster $labels.job }} is {{ $value | humanizeDuration }}. The target is 10ms; about 1s
-            causes leader elections. Give the control plane an etcdDisk on a dedicated StorageClass, and check its
-            host for I/O pressure.
-      - alert: EtcdCommitSlow
-        expr: |
-          histogram_quantile(0.99,
-            sum by (namespace, cluster, job, instance, le) (rate(etcd_disk_backend_commit_duration_seconds_bucket[5m]))
-          ) > 0.25
-        for: 10m
-        labels:
-          severity: warning
-        annotations:
-          summary: 'etcd member {{ $labels.instance }} of {{ or $labels.cluster $labels.job }} has slow commits.'
-          description: >-
-            The 99th percentile commit latency of etcd member {{ $labels.instance }} of
-            {{ or $labels.cluster $labels.job }} is {{ $value | humanizeDuration }}. The target is 25ms. Check its
-            host for I/O pressure and its VM for CPU steal.
 
   - name: guestcluster-etcd
     rules:
@@ -182,12 +153,110 @@ groups:
         annotations:
           summary: 'etcd of guest {{ $labels.namespace }}/{{ $labels.name }} uses {{ $value | humanizePercentage }} of its quota.'
           description: Delete objects in the guest, or raise quota-backend-bytes in spec.controlPlane.etcd.extraArgs.
+
+  # The etcd alerts accept etcd's own series, from an agent in the guest, and the operator's. Only the
+  # operator's name the host.
+  - name: guestcluster-latency
+    rules:
+      # One series, even while the operator's replicas disagree about a machine that moves.
+      - record: guestcluster:machine:host
+        expr: |
+          topk by (namespace, cluster, machine) (1,
+            max by (namespace, cluster, machine, host) (guestcluster_operator_machine_info)
+          )
+      - record: guestcluster:machine:waiting
+        labels:
+          resource: steal
+        expr: |
+          guestcluster:machine:host * on (namespace, machine) group_left ()
+            max by (namespace, machine) (
+              label_replace(rate(kubevirt_vmi_vcpu_delay_seconds_total[5m]), "machine", "$1", "name", "(.+)")
+            )
+      - record: guestcluster:machine:waiting
+        labels:
+          resource: cpu
+        expr: |
+          guestcluster:machine:host * on (host) group_left ()
+            max by (host) (
+              label_replace(rate(container_pressure_cpu_waiting_seconds_total{id="/", node!=""}[5m]), "host", "$1", "node", "(.+)")
+            )
+      - record: guestcluster:machine:waiting
+        labels:
+          resource: memory
+        expr: |
+          guestcluster:machine:host * on (host) group_left ()
+            max by (host) (
+              label_replace(rate(container_pressure_memory_waiting_seconds_total{id="/", node!=""}[5m]), "host", "$1", "node", "(.+)")
+            )
+      - record: guestcluster:machine:waiting
+        labels:
+          resource: io
+        expr: |
+          guestcluster:machine:host * on (host) group_left ()
+            max by (host) (
+              label_replace(rate(container_pressure_io_waiting_seconds_total{id="/", node!=""}[5m]), "host", "$1", "node", "(.+)")
+            )
+      - alert: EtcdSyncSlow
+        expr: |
+          histogram_quantile(0.99,
+            sum by (namespace, cluster, job, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m]))
+          ) > 0.1
+          or
+          max by (namespace, cluster, machine) (guestcluster_operator_etcd_wal_fsync_p99_seconds)
+            * on (namespace, cluster, machine) group_left (host) guestcluster:machine:host > 0.1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'etcd member {{ or $labels.machine $labels.instance }} of {{ or $labels.cluster $labels.job }} has slow WAL fsyncs{{ with $labels.host }} on host {{ . }}{{ end }}.'
+          description: >-
+            The 99th percentile WAL fsync latency of etcd member {{ or $labels.machine $labels.instance }} of
+            {{ or $labels.cluster $labels.job }} is {{ $value | humanizeDuration }}. The target is 10ms; about 1s
+            causes leader elections. Give the control plane an etcdDisk on a dedicated StorageClass, and check its
+            host for I/O pressure.
+            {{- range printf "guestcluster:machine:waiting{namespace=%q, machine=%q}" $labels.namespace $labels.machine | query | sortByLabel "resource" }}
+            Host {{ .Labels.resource }}{{ if ne .Labels.resource "steal" }} pressure{{ end }}: {{ .Value | humanizePercentage }}.{{ end }}
+      - alert: EtcdCommitSlow
+        expr: |
+          histogram_quantile(0.99,
+            sum by (namespace, cluster, job, instance, le) (rate(etcd_disk_backend_commit_duration_seconds_bucket[5m]))
+          ) > 0.25
+          or
+          max by (namespace, cluster, machine) (guestcluster_operator_etcd_backend_commit_p99_seconds)
+            * on (namespace, cluster, machine) group_left (host) guestcluster:machine:host > 0.25
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'etcd member {{ or $labels.machine $labels.instance }} of {{ or $labels.cluster $labels.job }} has slow commits{{ with $labels.host }} on host {{ . }}{{ end }}.'
+          description: >-
+            The 99th percentile commit latency of etcd member {{ or $labels.machine $labels.instance }} of
+            {{ or $labels.cluster $labels.job }} is {{ $value | humanizeDuration }}. The target is 25ms. Check its
+            host for I/O pressure and its VM for CPU steal.
+            {{- range printf "guestcluster:machine:waiting{namespace=%q, machine=%q}" $labels.namespace $labels.machine | query | sortByLabel "resource" }}
+            Host {{ .Labels.resource }}{{ if ne .Labels.resource "steal" }} pressure{{ end }}: {{ .Value | humanizePercentage }}.{{ end }}
+      - alert: EtcdPeersSlow
+        expr: |
+          max by (namespace, cluster, machine) (guestcluster_operator_etcd_peer_round_trip_p99_seconds)
+            * on (namespace, cluster, machine) group_left (host) guestcluster:machine:host > 0.15
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'etcd member {{ $labels.machine }} of {{ $labels.cluster }} reaches its peers slowly from host {{ $labels.host }}.'
+          description: >-
+            A round trip to a quorum takes {{ $value | humanizeDuration }}, and the target is 50ms. Check the
+            host's network and the VM's CPU steal.
+            {{- range printf "guestcluster:machine:waiting{namespace=%q, machine=%q}" $labels.namespace $labels.machine | query | sortByLabel "resource" }}
+            Host {{ .Labels.resource }}{{ if ne .Labels.resource "steal" }} pressure{{ end }}: {{ .Value | humanizePercentage }}.{{ end }}
       # Rolling a three-member control plane causes fewer changes than this.
       - alert: EtcdLeaderChanges
         expr: |
           max by (namespace, cluster, job) (
             increase(etcd_server_leader_changes_seen_total[30m])
           ) >= 4
+          or on (namespace, cluster)
+          max by (namespace, cluster) (increase(guestcluster_operator_etcd_leader_changes_seen[30m])) >= 4
         for: 5m
         labels:
           severity: warning
@@ -197,19 +266,56 @@ groups:
             The etcd cluster of {{ or $labels.cluster $labels.job }} had {{ $value | humanize }} leader changes in
             30 minutes. Check for CPU and disk alerts on its control-plane machines and their hosts, then check the
             network between them.
+            {{- range printf "max by (machine, host) (guestcluster_operator_machine_info{namespace=%q, cluster=%q, role='control-plane', host!=''})" $labels.namespace $labels.cluster | query | sortByLabel "machine" }}
+            {{ .Labels.machine }} is on host {{ .Labels.host }}.{{ end }}
+      # A probe that met an election stands for about a minute.
       - alert: EtcdWithoutLeader
         expr: |
           min by (namespace, cluster, job, instance) (etcd_server_has_leader) == 0
+          or
+          max by (namespace, cluster, machine) (
+            max_over_time(guestcluster_operator_etcd_has_leader[1m]) and guestcluster_operator_etcd_has_leader
+          ) * on (namespace, cluster, machine) group_left (host) guestcluster:machine:host == 0
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: 'etcd member {{ $labels.instance }} of {{ or $labels.cluster $labels.job }} has no leader.'
+          summary: 'etcd member {{ or $labels.machine $labels.instance }} of {{ or $labels.cluster $labels.job }} has no leader{{ with $labels.host }} on host {{ . }}{{ end }}.'
           description: >-
-            etcd member {{ $labels.instance }} of {{ or $labels.cluster $labels.job }} has no leader and cannot
-            serve writes. If all members report this, quorum is lost: restore the control-plane hosts (see kubectl
-            guestcluster map) and do not delete any machine. If only this member does, it is partitioned: check its
-            host's network.
+            etcd member {{ or $labels.machine $labels.instance }} of {{ or $labels.cluster $labels.job }} has no
+            leader and cannot serve writes. If all members report this, quorum is lost: restore the control-plane
+            hosts (see kubectl guestcluster map) and do not delete any machine. If only this member does, it is
+            partitioned: check its host's network.
+      # Probes reach the API servers in turn, so one slow server shows only in the average.
+      - alert: GuestAPISlow
+        expr: max by (namespace, name) (avg_over_time(guestcluster_operator_guest_api_latency_seconds[10m])) > 0.5
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The API of guest {{ $labels.namespace }}/{{ $labels.name }} is slow.'
+          description: >-
+            A health check takes {{ $value | humanizeDuration }} on average. Check etcd's latency, then the
+            pressure on the control-plane Nodes.
+            {{- range printf "max by (machine, host) (guestcluster_operator_machine_info{namespace=%q, cluster=%q, role='control-plane', host!=''})" $labels.namespace $labels.name | query | sortByLabel "machine" }}
+            {{ .Labels.machine }} is on host {{ .Labels.host }}.{{ end }}
+      - alert: GuestNodePressure
+        expr: |
+          max by (namespace, cluster, machine, resource) (
+            guestcluster_operator_node_pressure_ratio{resource="cpu"} > 0.6
+            or guestcluster_operator_node_pressure_ratio{resource="memory"} > 0.1
+            or guestcluster_operator_node_pressure_ratio{resource="io"} > 0.5
+          ) * on (namespace, cluster, machine) group_left (host) guestcluster:machine:host
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Node {{ $labels.machine }} of guest {{ $labels.namespace }}/{{ $labels.cluster }} is under {{ $labels.resource }} pressure on host {{ $labels.host }}.'
+          description: >-
+            Its tasks waited {{ $value | humanizePercentage }} of the time. If the host has steal time or pressure
+            too, move VMs off it. Otherwise the guest's own Pods need more than the machine or their limits allow.
+            {{- range printf "guestcluster:machine:waiting{namespace=%q, machine=%q}" $labels.namespace $labels.machine | query | sortByLabel "resource" }}
+            Host {{ .Labels.resource }}{{ if ne .Labels.resource "steal" }} pressure{{ end }}: {{ .Value | humanizePercentage }}.{{ end }}
 
   - name: guestcluster-guests
     rules:

@@ -1,5 +1,7 @@
 //! The chart's rules and dashboards, on a real Prometheus that scrapes the operator.
 
+pub(crate) mod slow_disk;
+
 use std::path::Path;
 use std::time::Duration;
 
@@ -132,7 +134,9 @@ fn queries(dashboard: &Value) -> Vec<String> {
     fn items(list: &Value) -> impl Iterator<Item = &Value> {
         list.as_array().into_iter().flatten()
     }
+    // The row of latencies needs a real etcd; see `slow_disk`.
     let panels = items(&dashboard["panels"])
+        .take_while(|panel| panel["type"] != "row")
         .flat_map(|panel| items(&panel["targets"]))
         .map(|target| target["expr"].as_str().unwrap_or_default().to_owned());
     let variables = items(&dashboard["templating"]["list"]).filter_map(|variable| {
@@ -141,13 +145,17 @@ fn queries(dashboard: &Value) -> Vec<String> {
         // Drops the series that lack the label.
         Some(format!("{selector} unless on ({label}) vector(1)"))
     });
-    let expand = |query: String| {
-        query
-            .replace("$namespace", NAMESPACE)
-            .replace("$guest", "prod")
-            .replace("$__rate_interval", "2m")
-    };
-    panels.chain(variables).map(expand).collect()
+    panels
+        .chain(variables)
+        .map(|query| expand(&query))
+        .collect()
+}
+
+fn expand(query: &str) -> String {
+    query
+        .replace("$namespace", NAMESPACE)
+        .replace("$guest", "prod")
+        .replace("$__rate_interval", "2m")
 }
 
 /// A fake etcd has no snapshots, so this writes a backup's status while the guest is paused.
