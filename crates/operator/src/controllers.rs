@@ -1,6 +1,6 @@
 //! The controllers. Each reconcile observes, plans, executes and reports.
 //!
-//! No controller imports another. Each has a `Context` with only what it needs.
+//! No controller imports another. Each gets only the clients and caches that it needs.
 
 pub(crate) mod addons;
 pub(crate) mod backup;

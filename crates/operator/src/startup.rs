@@ -34,7 +34,7 @@ use tracing::{info, warn};
 use crate::cache::capi_machines::CapiMachines;
 use crate::cache::sync::{SyncGate, wait_for_sync};
 use crate::controllers::guest_cluster::state::ClusterStates;
-use crate::controllers::guest_cluster::{Context, etcd};
+use crate::controllers::guest_cluster::{Controller, etcd};
 use crate::controllers::{addons, backup, baking, capi, class, guest_metrics, host_maintenance};
 use crate::guest::client_cache::ClientCache;
 use crate::n_plus_one::Analyzer;
@@ -78,20 +78,20 @@ pub async fn run(args: Args) -> anyhow::Result<Cause> {
     let writer = Writer::new(managers::OPERATOR, API_TIMEOUT);
     let secrets = SecretReader::new(client.clone(), writer.clone());
     tasks.watch(watches.feeds);
-    let context = Context {
-        ledger: watches.stores.ledger(),
+    let context = Controller {
+        expectations: watches.stores.expectations(),
         stores: watches.stores,
-        memories: states,
+        states,
         settings: settings(&args),
         writer,
         status_writer: Writer::new(managers::STATUS, API_TIMEOUT),
         guest_calls: Writer::new(managers::GUEST, GUEST_API_TIMEOUT),
-        doors: ClientCache::new(secrets.clone()),
+        clients: ClientCache::new(secrets.clone()),
         secrets,
         keys,
         leader: election.leader.clone(),
         events: Events::new(client.clone(), NAME, &identity),
-        forecast: analyzer,
+        analyzer,
         metrics: diagnostics.metrics.reconcile(),
         client,
     };
@@ -201,8 +201,8 @@ async fn run_controllers(
     args: &Args,
     diagnostics: &Diagnostics,
     queues: Queues,
-    context: &Context,
-    maintenance: &host_maintenance::Context,
+    context: &Controller,
+    maintenance: &host_maintenance::Controller,
     shutdown: &Shutdown,
 ) {
     let limits = Limits {
@@ -222,12 +222,12 @@ async fn run_controllers(
     let provider = async {
         if args.capk_provider {
             let config = contexts::provider(context, &maintenance.bridged);
-            capi::serve(config, &diagnostics.health, shutdown).await;
+            capi::run(config, &diagnostics.health, shutdown).await;
         }
     };
     let readings = guest_metrics::Context {
-        clients: &context.doors,
-        targets: &context.memories.metric_targets,
+        clients: &context.clients,
+        targets: &context.states.metric_targets,
         interval: args.guest_metrics_interval,
     };
     info!("starting controllers");
@@ -272,9 +272,9 @@ impl Diagnostics {
     }
 
     /// Registers the gauges that depend on running the controllers.
-    fn register_leader_gauges(&self, context: &Context, gates: Vec<SyncGate>) {
-        etcd::gauges::register(&self.metrics, context.memories.clone());
-        let (leader, reports) = (context.leader.clone(), context.memories.health.clone());
+    fn register_leader_gauges(&self, context: &Controller, gates: Vec<SyncGate>) {
+        etcd::gauges::register(&self.metrics, context.states.clone());
+        let (leader, reports) = (context.leader.clone(), context.states.health.clone());
         self.metrics.collect(move |sink| {
             let now = monotonic();
             let is_active = leader.allows(now, Duration::ZERO)

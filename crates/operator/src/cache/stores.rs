@@ -150,7 +150,7 @@ impl Stores {
     }
 
     /// Tracks GuestCluster writes until the stores reflect them.
-    pub fn ledger(&self) -> Expectations {
+    pub(crate) fn expectations(&self) -> Expectations {
         Expectations::new()
             .with(&self.clusters)
             .with(&self.vms)
@@ -175,7 +175,7 @@ impl Stores {
     }
 
     /// Tracks HostMaintenance writes until the stores reflect them.
-    pub fn maintenance_ledger(&self) -> Expectations {
+    pub(crate) fn maintenance_expectations(&self) -> Expectations {
         Expectations::new()
             .with(&self.maintenances)
             .with(&self.hosts)

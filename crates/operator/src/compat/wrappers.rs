@@ -6,6 +6,7 @@ use guestcluster_planner::desired::Settings;
 use guestcluster_planner::n_plus_one::Feasibility;
 use guestcluster_planner::observed::{Guest, GuestPod, Probe};
 use guestcluster_shell::clock::Instant;
+use guestcluster_shell::expectations::Expectations;
 use guestcluster_shell::metrics::Metrics;
 use guestcluster_shell::queue::Queue;
 use guestcluster_shell::store::{NamespacedName, Unreadable};
@@ -72,6 +73,18 @@ impl ClientCache {
     #[deprecated = "use `get`"]
     pub async fn open(&self, target: &ClientKey) -> Result<Client, Error> {
         self.get(target).await
+    }
+}
+
+impl Stores {
+    /// Tracks GuestCluster writes until the stores reflect them.
+    pub fn ledger(&self) -> Expectations {
+        self.expectations()
+    }
+
+    /// The same for HostMaintenance writes.
+    pub fn maintenance_ledger(&self) -> Expectations {
+        self.maintenance_expectations()
     }
 }
 

@@ -9,6 +9,7 @@
 
 mod admission;
 mod autoscaler;
+mod compat;
 mod components;
 mod context;
 mod credentials;
@@ -46,7 +47,8 @@ use crate::cache::architecture;
 use crate::cache::stores::{STALE_CACHE_RETRY, is_behind};
 use crate::error::Error;
 use admission::Admission;
-pub use context::Context;
+pub use compat::Context;
+pub(crate) use context::Controller;
 use scope::{Execution, Reconcile, Scope};
 use state::ClusterState;
 use status::PROBE_RETRY;
@@ -57,7 +59,7 @@ const KEY_RETRY: Duration = Duration::from_millis(300);
 /// A requeue delay this long means that no work is in progress.
 const SETTLED_REQUEUE: Duration = Duration::from_secs(30);
 
-impl Context {
+impl Controller {
     /// Reconciles a GuestCluster.
     pub async fn reconcile(&self, key: &NamespacedName) -> Result<Requeue, Error> {
         let (infra, leader) = (self.infra(), &self.leader);
@@ -66,13 +68,13 @@ impl Context {
             orphans::delete(infra, leader, &self.stores, key, None).await?;
             return Ok(Requeue::Gone);
         };
-        if is_behind(&self.ledger, key) {
+        if is_behind(&self.expectations, key) {
             return Ok(Requeue::After(STALE_CACHE_RETRY));
         }
         let admission = Admission {
             writer: &self.writer,
             stores: &self.stores,
-            states: &self.memories,
+            states: &self.states,
             reporter: self.reporter(),
         };
         if let Some(requeue) = Box::pin(admission.admit(key, &cluster)).await? {
@@ -85,16 +87,16 @@ impl Context {
         if orphans::delete(infra, leader, &self.stores, key, Some(&uid)).await? {
             return Ok(Requeue::After(STALE_CACHE_RETRY));
         }
-        let mut state = self.memories.take(key);
+        let mut state = self.states.take(key);
         if Box::pin(self.update_addresses_early(key, &cluster, &state)).await {
             // The next reconcile probes, even if the slices keep changing.
             state.probes.duration = Duration::ZERO;
-            self.memories.put(key, state);
+            self.states.put(key, state);
             return Ok(Requeue::After(Duration::ZERO));
         }
         // Boxed because the future is large and long-lived.
         let outcome = Box::pin(self.plan_and_execute(key, &cluster, &mut state)).await;
-        self.memories.put(key, state);
+        self.states.put(key, state);
         outcome
     }
 
@@ -124,13 +126,13 @@ impl Context {
             self.reporter()
                 .report_invalid(&scope, status, state)
                 .await?;
-            self.memories.set_settled(key, true);
-            self.memories.health.forget(key);
+            self.states.set_settled(key, true);
+            self.states.health.forget(key);
             return Ok(Requeue::OnChange);
         }
         let began = monotonic();
         let mut observed = Box::pin(self.observe(&scope, state)).await;
-        let snapshots = &self.memories.snapshots;
+        let snapshots = &self.states.snapshots;
         let loan = observe::infra::add_hosts(&mut observed.infra, &self.stores, snapshots, &scope);
         let (now, started) = (now(), monotonic());
         if let Some(status) = promote(&desired, &observed, &previous, now) {
@@ -181,12 +183,12 @@ impl Context {
             return Ok(Requeue::After(wait));
         }
         let execution = self.execute(&run, state).await;
-        self.memories.health.record(&self.stores, &run, state);
+        self.states.health.record(&self.stores, &run, state);
         let targets = targets::for_metrics(run.scope, run.observed);
-        self.memories.metric_targets.set(run.scope.key, targets);
+        self.states.metric_targets.set(run.scope.key, targets);
         let requeue = requeue(&run, &execution);
         let requeue = execution.retry.into_iter().fold(requeue, sooner);
-        self.memories
+        self.states
             .set_settled(run.scope.key, is_invalid || is_settled(run.plan, requeue));
         let reported = if is_invalid {
             events::publish_actions(&self.events, &run, &execution).await;
@@ -214,9 +216,9 @@ impl Context {
     }
 
     fn forget(&self, key: &NamespacedName) {
-        self.memories.forget(key);
-        self.ledger.forget(key);
-        self.doors.forget(key);
+        self.states.forget(key);
+        self.expectations.forget(key);
+        self.clients.forget(key);
     }
 }
 
@@ -233,7 +235,7 @@ fn conclude(execution: Execution<'_>, requeue: Result<Requeue, Error>) -> Result
 /// Recomputes the status if executing the plan changed the rejections. Otherwise they would vanish
 /// from the conditions whenever the operator restarts.
 fn revised_status(
-    context: &Context,
+    context: &Controller,
     run: &Reconcile<'_>,
     state: &mut ClusterState,
 ) -> Option<GuestClusterStatus> {
@@ -246,7 +248,7 @@ fn revised_status(
         observe::infra::add_hosts(
             &mut observed.infra,
             &context.stores,
-            &context.memories.snapshots,
+            &context.states.snapshots,
             run.scope,
         );
         let previous = run.scope.cluster.status.clone().unwrap_or_default();

@@ -7,10 +7,11 @@
 //! - Status reflects only actions that succeeded.
 //! - An unchanged maintenance causes no writes.
 
+mod compat;
 mod observe;
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use guestcluster_api::host_maintenance::{
@@ -41,21 +42,22 @@ use crate::json_pointer;
 use crate::mutex::lock;
 use crate::n_plus_one::Analyzer;
 use crate::writes::leader::Leader;
+pub use compat::Context;
 
 /// State shared by all HostMaintenance reconciles.
-pub struct Context {
+pub(crate) struct Controller {
     /// Client for the infrastructure cluster.
     pub client: Client,
     /// Cached infrastructure objects.
     pub stores: Stores,
     /// Our writes that the stores may not reflect yet.
-    pub ledger: Expectations,
+    pub expectations: Expectations,
     /// Writes objects.
     pub writer: Writer,
     /// Writes the status.
     pub status_writer: Writer,
     /// The N+1 analyzer.
-    pub forecast: Analyzer,
+    pub analyzer: Analyzer,
     /// Cluster API machines.
     pub bridged: CapiMachines,
     /// When each maintenance was first seen.
@@ -67,9 +69,9 @@ pub struct Context {
 }
 
 /// When each maintenance was first seen.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct FirstSeen {
-    times: Mutex<BTreeMap<NamespacedName, Instant>>,
+    times: Arc<Mutex<BTreeMap<NamespacedName, Instant>>>,
 }
 
 impl FirstSeen {
@@ -84,26 +86,18 @@ impl FirstSeen {
     }
 }
 
-impl std::fmt::Debug for Context {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Context")
-            .field("stores", &self.stores)
-            .finish_non_exhaustive()
-    }
-}
-
-impl Context {
+impl Controller {
     /// Reconciles a HostMaintenance.
     ///
     /// # Errors
     /// If a write fails or the leader Lease is about to expire.
     pub async fn reconcile(&self, key: &NamespacedName) -> Result<Requeue, Error> {
         let Some(object) = self.stores.maintenances.get(key) else {
-            self.ledger.forget(key);
+            self.expectations.forget(key);
             self.asked.forget(key);
             return Ok(Requeue::Gone);
         };
-        if is_behind(&self.ledger, key) {
+        if is_behind(&self.expectations, key) {
             return Ok(Requeue::After(STALE_CACHE_RETRY));
         }
         let request = Request::from(object.as_ref());
@@ -114,7 +108,7 @@ impl Context {
         let first_seen = self.asked.since(key);
         let drains = drains(&self.stores, &self.bridged);
         let analysis = self
-            .forecast
+            .analyzer
             .drain_result(&request.host, first_seen, &drains);
         let observed = observe::observe(&self.stores, &self.bridged, analysis, &object, &request);
         let previous = object.status.clone().unwrap_or_default();
@@ -150,7 +144,7 @@ impl Context {
             Action::AddFinalizer => {
                 let written = self.writer.add_finalizer(&api, object, finalizer).await?;
                 if let Some(written) = written {
-                    self.ledger.wrote(&key, &written, time);
+                    self.expectations.wrote(&key, &written, time);
                 }
             }
             Action::RemoveFinalizer => {
@@ -161,9 +155,9 @@ impl Context {
                 match removed {
                     // Removing the last finalizer deletes the object.
                     Some(written) if written.finalizers().is_empty() => {
-                        self.ledger.removed(&key, &written, time);
+                        self.expectations.removed(&key, &written, time);
                     }
-                    Some(written) => self.ledger.wrote(&key, &written, time),
+                    Some(written) => self.expectations.wrote(&key, &written, time),
                     None => {}
                 }
             }
@@ -180,7 +174,7 @@ impl Context {
                     _ => uncordon_patch(&node, uid, &request.name),
                 };
                 let written = self.writer.patch(&api, &request.host, patch).await?;
-                self.ledger.wrote(&key, &written, time);
+                self.expectations.wrote(&key, &written, time);
             }
         }
         Ok(())
@@ -200,7 +194,7 @@ impl Context {
             return Ok(());
         };
         let key = NamespacedName::of(object);
-        self.ledger.wrote(&key, written.as_ref(), monotonic());
+        self.expectations.wrote(&key, written.as_ref(), monotonic());
         if let Some(event) = transition_event(object.status.as_ref(), status) {
             self.events.publish(object, event).await;
         }

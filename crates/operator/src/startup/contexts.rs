@@ -6,20 +6,20 @@ use guestcluster_shell::events::Events;
 
 use super::NAME;
 use crate::cache::capi_machines::CapiMachines;
-use crate::controllers::guest_cluster::Context;
+use crate::controllers::guest_cluster::Controller;
 use crate::controllers::{addons, backup, baking, capi, class, host_maintenance};
 use crate::writes::leader::API_TIMEOUT;
 
-pub(super) fn addons(context: &Context) -> addons::Context<'_> {
+pub(super) fn addons(context: &Controller) -> addons::Context<'_> {
     addons::Context {
         infra: context.infra(),
-        clients: &context.doors,
+        clients: &context.clients,
         leader: &context.leader,
-        syncs: &context.memories.addons,
+        syncs: &context.states.addons,
     }
 }
 
-pub(super) fn backup(context: &Context) -> backup::Context<'_> {
+pub(super) fn backup(context: &Controller) -> backup::Context<'_> {
     backup::Context {
         infra: context.infra(),
         stores: &context.stores,
@@ -31,17 +31,17 @@ pub(super) fn backup(context: &Context) -> backup::Context<'_> {
     }
 }
 
-pub(super) fn baking(context: &Context) -> baking::Context<'_> {
+pub(super) fn baking(context: &Controller) -> baking::Context<'_> {
     baking::Context {
         infra: context.infra(),
         stores: &context.stores,
         settings: &context.settings,
         leader: &context.leader,
-        bakes: &context.memories.bakes,
+        bakes: &context.states.bakes,
     }
 }
 
-pub(super) fn class(context: &Context) -> class::Context<'_> {
+pub(super) fn class(context: &Controller) -> class::Context<'_> {
     class::Context {
         infra: context.infra(),
         stores: &context.stores,
@@ -52,17 +52,17 @@ pub(super) fn class(context: &Context) -> class::Context<'_> {
 }
 
 pub(super) fn maintenance(
-    context: &Context,
+    context: &Controller,
     capi: CapiMachines,
     identity: &str,
-) -> host_maintenance::Context {
-    host_maintenance::Context {
+) -> host_maintenance::Controller {
+    host_maintenance::Controller {
         client: context.client.clone(),
-        ledger: context.stores.maintenance_ledger(),
+        expectations: context.stores.maintenance_expectations(),
         stores: context.stores.clone(),
         writer: Writer::new(managers::OPERATOR, API_TIMEOUT),
         status_writer: Writer::new(managers::STATUS, API_TIMEOUT),
-        forecast: context.forecast.clone(),
+        analyzer: context.analyzer.clone(),
         bridged: capi,
         asked: host_maintenance::FirstSeen::default(),
         leader: context.leader.clone(),
@@ -70,8 +70,8 @@ pub(super) fn maintenance(
     }
 }
 
-pub(super) fn provider(context: &Context, capi: &CapiMachines) -> capi::ProviderConfig {
-    capi::ProviderConfig {
+pub(super) fn provider(context: &Controller, capi: &CapiMachines) -> capi::Provider {
+    capi::Provider {
         client: context.client.clone(),
         hosts: context.stores.hosts.clone(),
         maintenances: context.stores.maintenances.clone(),
@@ -81,7 +81,7 @@ pub(super) fn provider(context: &Context, capi: &CapiMachines) -> capi::Provider
             limits: context.settings.load_balancers.clone(),
         },
         bridged: capi.clone(),
-        forecast: context.forecast.clone(),
+        analyzer: context.analyzer.clone(),
         secrets: context.secrets.clone(),
         writers: [
             Writer::new(managers::PROVIDER, API_TIMEOUT),

@@ -15,7 +15,7 @@ use tracing::error;
 use super::Diagnostics;
 use crate::cache::capi_machines::CapiMachines;
 use crate::controllers::capi::require_crds;
-use crate::controllers::guest_cluster::Context;
+use crate::controllers::guest_cluster::Controller;
 use crate::startup::args::Args;
 
 /// A set of tasks. The operator shuts down when any of them ends.
@@ -81,22 +81,22 @@ impl Tasks {
     /// Starts the N+1 analysis.
     pub fn analyze(
         &mut self,
-        context: &Context,
+        context: &Controller,
         queue: &Queue<NamespacedName>,
         capi_machines: &CapiMachines,
     ) {
         let (stores, capi) = (context.stores.clone(), capi_machines.clone());
         let settings = context.settings.clone();
         let work = context
-            .forecast
+            .analyzer
             .clone()
             .run_forever(stores, capi, settings, queue.clone());
         self.spawn("N+1 analysis", work.map(Ok));
     }
 
     /// Starts the host monitor.
-    pub fn monitor_hosts(&mut self, context: &Context, queue: &Queue<NamespacedName>) {
-        let (states, queue) = (context.memories.clone(), queue.clone());
+    pub fn monitor_hosts(&mut self, context: &Controller, queue: &Queue<NamespacedName>) {
+        let (states, queue) = (context.states.clone(), queue.clone());
         let work = states.hosts.clone().run_forever(move |cluster| {
             states.invalidate(&cluster);
             queue.add(cluster);

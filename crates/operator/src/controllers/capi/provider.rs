@@ -34,7 +34,7 @@ use crate::writes::leader::Leader;
 
 const CRD_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The provider's dependencies.
-pub struct ProviderConfig {
+pub(crate) struct Provider {
     /// Client for the management cluster.
     pub client: Client,
     /// PriorityClasses.
@@ -48,19 +48,13 @@ pub struct ProviderConfig {
     /// Shares the provider's machines with the other controllers.
     pub bridged: CapiMachines,
     /// The N+1 analyzer.
-    pub forecast: Analyzer,
+    pub analyzer: Analyzer,
     /// Reads Secrets.
     pub secrets: SecretReader,
     /// Writers for objects, status and guests, in that order.
     pub writers: [Writer; 3],
     /// Leader election state.
     pub leader: Leader,
-}
-
-impl std::fmt::Debug for ProviderConfig {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ProviderConfig").finish_non_exhaustive()
-    }
 }
 
 /// Shared with the readiness check.
@@ -85,7 +79,7 @@ impl NotReadyReason {
 }
 
 /// Runs the Cluster API provider until shutdown.
-pub async fn serve(config: ProviderConfig, health: &Health, shutdown: &Shutdown) {
+pub(crate) async fn run(config: Provider, health: &Health, shutdown: &Shutdown) {
     let (not_ready, capk) = (NotReadyReason::default(), CapkDetector::default());
     let (startup, detector) = (not_ready.clone(), capk.clone());
     health.check("capk-provider", move || {
@@ -114,7 +108,7 @@ pub async fn serve(config: ProviderConfig, health: &Health, shutdown: &Shutdown)
         site: config.site,
         priority_classes: config.priority_classes,
         maintenances: config.maintenances,
-        analyzer: config.forecast,
+        analyzer: config.analyzer,
         states: ClusterStates::default(),
         writer,
         status_writer,

@@ -153,7 +153,7 @@ mod tests {
 
     use super::*;
     use crate::cache::capi_machines::CapiMachines;
-    use crate::controllers::capi::{ProviderConfig, serve};
+    use crate::controllers::capi::{Provider, run};
     use crate::n_plus_one::Analyzer;
     use crate::secrets::SecretReader;
     use crate::writes::leader::Leader;
@@ -197,16 +197,16 @@ mod tests {
         }
     }
 
-    fn config(client: &Client) -> ProviderConfig {
+    fn config(client: &Client) -> Provider {
         let writer = Writer::new("test", Duration::from_secs(1));
-        ProviderConfig {
+        Provider {
             client: client.clone(),
             site: crate::controllers::capi::Site::default(),
             hosts: Watch::new(Api::all(client.clone())).split().0,
             maintenances: Watch::new(Api::all(client.clone())).split().0,
             priority_classes: Watch::new(Api::all(client.clone())).split().0,
             bridged: CapiMachines::new(true),
-            forecast: Analyzer::default(),
+            analyzer: Analyzer::default(),
             secrets: SecretReader::new(client.clone(), writer.clone()),
             writers: [writer.clone(), writer.clone(), writer],
             leader: Leader::Alone,
@@ -227,7 +227,7 @@ mod tests {
         let (_stop, shutdown) = shutdown::channel();
         let health = Health::new();
         let (path, body) = tokio::select! {
-            () = serve(config(&Client::new(server, "default")), &health, &shutdown) => {
+            () = run(config(&Client::new(server, "default")), &health, &shutdown) => {
                 panic!("the provider exited")
             }
             () = tokio::time::sleep(Duration::from_secs(30)) => panic!("no status was written"),

@@ -20,15 +20,15 @@ use crate::writes::leader::Leader;
 use crate::writes::status::StatusWriter;
 
 /// State shared by all GuestCluster reconciles.
-pub struct Context {
+pub(crate) struct Controller {
     /// Client for the infrastructure cluster.
     pub client: Client,
     /// Cached infrastructure objects.
     pub stores: Stores,
     /// Our writes that the stores may not reflect yet.
-    pub ledger: Expectations,
+    pub expectations: Expectations,
     /// In-memory state of each cluster.
-    pub memories: ClusterStates,
+    pub states: ClusterStates,
     /// Planner settings.
     pub settings: Settings,
     /// Writes objects.
@@ -40,7 +40,7 @@ pub struct Context {
     /// Reads Secrets.
     pub secrets: SecretReader,
     /// The guest client cache.
-    pub doors: ClientCache,
+    pub clients: ClientCache,
     /// Pre-generated service account keys.
     pub keys: KeyPool,
     /// Leader election state.
@@ -48,20 +48,12 @@ pub struct Context {
     /// Publishes events.
     pub events: Events,
     /// The N+1 analyzer.
-    pub forecast: Analyzer,
+    pub analyzer: Analyzer,
     /// Reconcile metrics.
     pub metrics: ReconcileMetrics,
 }
 
-impl std::fmt::Debug for Context {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Context")
-            .field("stores", &self.stores)
-            .finish_non_exhaustive()
-    }
-}
-
-impl Context {
+impl Controller {
     pub(crate) const fn infra(&self) -> InfraApi<'_> {
         InfraApi {
             client: &self.client,
@@ -71,9 +63,9 @@ impl Context {
 
     pub(super) const fn guests(&self) -> GuestClients<'_> {
         GuestClients {
-            cache: &self.doors,
+            cache: &self.clients,
             calls: &self.guest_calls,
-            states: &self.memories,
+            states: &self.states,
         }
     }
 
@@ -83,7 +75,7 @@ impl Context {
             status: StatusWriter {
                 writer: &self.status_writer,
                 leader: &self.leader,
-                expectations: &self.ledger,
+                expectations: &self.expectations,
             },
             events: &self.events,
         }

@@ -23,7 +23,7 @@ use guestcluster_shell::error::{Classify, Error as CallError};
 use guestcluster_shell::metrics::ActionOutcome;
 use tracing::warn;
 
-use super::context::Context;
+use super::context::Controller;
 use super::guest_clients::GuestWriter;
 use super::restore::execute::Restore;
 use super::scope::{Execution, Reconcile};
@@ -50,7 +50,7 @@ enum Step {
 
 /// Decides which actions of a plan must wait, and what their errors mean for the rest.
 struct Attempts<'a, 'plan> {
-    context: &'a Context,
+    context: &'a Controller,
     run: &'a Reconcile<'plan>,
     state: &'a mut ClusterState,
     deadline: Instant,
@@ -120,14 +120,14 @@ impl Attempts<'_, '_> {
     }
 }
 
-impl Context {
+impl Controller {
     pub(super) async fn execute<'a>(
         &self,
         run: &Reconcile<'a>,
         state: &mut ClusterState,
     ) -> Execution<'a> {
         let target = api_client_key(run.scope, run.observed);
-        self.memories
+        self.states
             .addons
             .request(run.scope.key, run.plan.addons.clone().zip(target));
         if state
@@ -190,7 +190,7 @@ impl Context {
 
 #[allow(clippy::too_many_lines, reason = "one arm for each action")]
 async fn execute_action(
-    context: &Context,
+    context: &Controller,
     run: &Reconcile<'_>,
     action: &Action,
     key: Option<ServiceAccountKeys>,
@@ -199,7 +199,7 @@ async fn execute_action(
     let (guests, reporter) = (context.guests(), context.reporter());
     let objects = Objects {
         infra: context.infra(),
-        expectations: &context.ledger,
+        expectations: &context.expectations,
         run,
     };
     let credentials = Credentials {

@@ -41,11 +41,7 @@ impl<'a> GuestClients<'a> {
     }
 
     pub const fn etcd(self, members: &'a BTreeMap<String, MemberEndpoint>) -> EtcdClient<'a> {
-        EtcdClient {
-            doors: self.cache,
-            calls: self.calls,
-            members,
-        }
+        EtcdClient::new(self.cache, self.calls, members)
     }
 
     /// Returns the member endpoints, and invalidates the cached probes ahead of a change.

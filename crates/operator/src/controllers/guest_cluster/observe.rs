@@ -13,20 +13,20 @@ mod probes;
 use guestcluster_planner::observed::Observed;
 use guestcluster_shell::clock::monotonic;
 
-use super::context::Context;
+use super::context::Controller;
 use super::scope::Scope;
 use super::state::ClusterState;
 use super::{
     components, drift, etcd, load_balancers, networks, node_files, restore, targets, volumes,
 };
 
-impl Context {
+impl Controller {
     /// Observes a cluster, except for the hosts. Never fails: unreadable state is reported as unknown.
     pub(super) async fn observe(&self, scope: &Scope<'_>, state: &mut ClusterState) -> Observed {
         // An edit often follows a change in the guest, such as a drain before scaling down.
         let generation = scope.desired.identity.generation;
         if std::mem::replace(&mut state.generation, generation) != generation {
-            self.memories.invalidate(scope.key);
+            self.states.invalidate(scope.key);
         }
         let (api, guests) = (self.infra(), self.guests());
         let mut observed = cached::from_stores(&self.stores, scope);
@@ -34,10 +34,10 @@ impl Context {
         observed.predecessor = ownership::predecessor(&self.stores, scope);
         observed.orphaned = ownership::probe_orphaned(api, scope, &observed).await;
         observed.backups = self.stores.backup_state(scope.cluster);
-        observed.addons = self.memories.addons.report(scope.key);
-        let (site, bakes) = (&self.settings.node_images, &self.memories.bakes);
+        observed.addons = self.states.addons.report(scope.key);
+        let (site, bakes) = (&self.settings.node_images, &self.states.bakes);
         observed.node_images = node_images::for_guest(&self.stores, site, bakes, scope.cluster);
-        observed.fleet = self.forecast.view(scope.key);
+        observed.fleet = self.analyzer.view(scope.key);
         observed.taken = state.name_conflicts(monotonic());
         observed.rejections = state.failed_writes.rejections(monotonic());
         let next = scope.desired.after_restore();
@@ -51,13 +51,13 @@ impl Context {
         let tasks = &mut state.etcd_tasks;
         etcd::execute::collect(guests, &self.events, scope, &mut observed, tasks).await;
         observed.unreachable = self
-            .memories
+            .states
             .hosts
             .watch(scope.key, targets::backends(&observed));
         let probe = Box::pin(probes::probe(guests, scope, &mut observed, state));
-        self.memories.await_guest(scope.key, probe).await;
+        self.states.await_guest(scope.key, probe).await;
         observed.infra = infra::without_hosts(&self.stores, &self.settings, scope);
-        observed.infra.drains = self.forecast.drains();
+        observed.infra.drains = self.analyzer.drains();
         let services = load_balancers::observe::observe(guests, scope, &mut observed, state);
         Box::pin(services).await;
         let reader = drift::Reader {

@@ -70,7 +70,10 @@ impl EtcdClient<'_> {
     }
 
     async fn prepare(&self, machine: &str, path: &str, body: &Value) -> Result<SlowRequest, Error> {
-        let client = self.doors.uncached(self.target(machine)?, TIMEOUT).await?;
+        let client = self
+            .clients()
+            .uncached(self.target(machine)?, TIMEOUT)
+            .await?;
         let request = post_request(path, body)?;
         let call = format!("POST {path} on {machine}");
         Ok(Box::pin(async move {

@@ -7,11 +7,13 @@ use std::path::{Path, PathBuf};
 use guestcluster_pki::{CertificateAuthority, OPERATOR_LIFETIME, SubjectAltName, Validity};
 use guestcluster_planner::action::CaKind;
 use guestcluster_shell::NamespacedName;
+use guestcluster_shell::apply::Writer;
 use guestcluster_shell::clock::now;
 use kube::client::Body;
 use tokio::process::{Child, Command};
 
 use super::*;
+use crate::guest::client_cache::ClientCache;
 use crate::secrets::SecretReader;
 use crate::secrets::body::secret_body;
 
@@ -87,11 +89,7 @@ impl Cluster {
     }
 
     pub(super) fn client(&self) -> EtcdClient<'_> {
-        EtcdClient {
-            doors: &self.clients,
-            calls: &self.calls,
-            members: &self.members,
-        }
+        EtcdClient::new(&self.clients, &self.calls, &self.members)
     }
 
     async fn until(&self, done: impl Fn(&Etcd) -> bool) -> Etcd {

@@ -6,12 +6,12 @@ use std::time::Duration;
 use guestcluster_planner::{Action, Observed};
 use guestcluster_shell::clock::Instant;
 
-use crate::controllers::guest_cluster::context::Context;
+use crate::controllers::guest_cluster::context::Controller;
 use crate::controllers::guest_cluster::scope::Reconcile;
 use crate::controllers::guest_cluster::state::ClusterState;
 use crate::controllers::guest_cluster::status::PROBE_RETRY;
 
-impl Context {
+impl Controller {
     /// Returns when to plan again, if the plan must not run. Addresses do not wait for that.
     pub(in crate::controllers::guest_cluster) async fn defer_to_new_probe(
         &self,
@@ -19,7 +19,7 @@ impl Context {
         state: &mut ClusterState,
         began: Instant,
     ) -> Option<Duration> {
-        let is_settled = self.memories.is_settled(run.scope.key);
+        let is_settled = self.states.is_settled(run.scope.key);
         let wait = defer(&run.plan.actions, run.observed, state, is_settled, began)?;
         self.apply_slices(run.scope, run.observed).await;
         Some(wait)

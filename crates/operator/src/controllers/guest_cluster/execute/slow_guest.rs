@@ -8,14 +8,14 @@ use guestcluster_planner::{Desired, Observed, plan_for_invalid_spec};
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::now;
 
-use crate::controllers::guest_cluster::context::Context;
+use crate::controllers::guest_cluster::context::Controller;
 use crate::controllers::guest_cluster::observe::cached::from_stores;
 use crate::controllers::guest_cluster::scope::{Reconcile, Scope};
 use crate::controllers::guest_cluster::state::ClusterState;
 
 const SLOW_PROBE: Duration = Duration::from_secs(1);
 
-impl Context {
+impl Controller {
     /// Updates EndpointSlices ahead of a slow probe: a restarted etcd member is unreachable until
     /// then. Returns whether anything was written.
     pub(in crate::controllers::guest_cluster) async fn update_addresses_early(

@@ -67,24 +67,24 @@ fn methods(requests: &Requests) -> Vec<Method> {
     requests.iter().map(|(method, _)| method.clone()).collect()
 }
 
-fn context(client: &Client, leader: Leader) -> Context {
+fn context(client: &Client, leader: Leader) -> Controller {
     let writer = Writer::new("test", Duration::from_secs(1));
     let secrets = SecretReader::new(client.clone(), writer.clone());
     let stores = Stores::default();
-    Context {
-        ledger: stores.ledger(),
+    Controller {
+        expectations: stores.expectations(),
         stores,
-        memories: ClusterStates::default(),
+        states: ClusterStates::default(),
         settings: Settings::default(),
         status_writer: writer.clone(),
         guest_calls: writer.clone(),
         writer,
-        doors: ClientCache::new(secrets.clone()),
+        clients: ClientCache::new(secrets.clone()),
         secrets,
         keys: KeyPool::new().0,
         leader,
         events: Events::new(client.clone(), "test", "test"),
-        forecast: Analyzer::default(),
+        analyzer: Analyzer::default(),
         metrics: ReconcileMetrics::default(),
         client: client.clone(),
     }
@@ -146,7 +146,7 @@ fn failure(code: StatusCode, reason: &str) -> (StatusCode, Value) {
 
 /// Returns the successful actions, the state, and whether there was a name conflict.
 async fn execute(
-    context: &Context,
+    context: &Controller,
     actions: Vec<Action>,
 ) -> (Vec<&'static str>, ClusterState, Result<bool, Error>) {
     let (cluster, key) = (InForce::new(cluster()), NamespacedName::new("n", "a"));

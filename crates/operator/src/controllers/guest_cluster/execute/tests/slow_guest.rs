@@ -69,7 +69,7 @@ async fn removing_a_member_drops_connections_to_its_guest() {
             url: "https://127.0.0.1:1".to_owned(),
             server_name: None,
         };
-        context.doors.get(&target).await.unwrap();
+        context.clients.get(&target).await.unwrap();
     }
     let run = Reconcile {
         scope: &Scope {
@@ -85,7 +85,7 @@ async fn removing_a_member_drops_connections_to_its_guest() {
     // An error does not prove that the member is still there.
     let removed = etcd::execute::remove_member(context.guests(), &run, 1, "a-cp-1").await;
     assert!(removed.is_err());
-    let cache = format!("{:?}", context.doors);
+    let cache = format!("{:?}", context.clients);
     assert!(cache.contains("clients: 1"), "{cache}");
 }
 

@@ -11,7 +11,7 @@ const LATENCY: Duration = Duration::from_secs(10);
 fn slow_context(
     leader: Leader,
     respond: impl Fn(&Method) -> (StatusCode, Value) + Clone + Send + 'static,
-) -> (Context, Requests) {
+) -> (Controller, Requests) {
     let (fast, requests) = client(respond);
     let service = tower::service_fn(move |request: Request<Body>| {
         let fast = fast.clone();
@@ -22,7 +22,7 @@ fn slow_context(
     });
     let client = Client::new(service, "default");
     let writer = Writer::new("test", API_TIMEOUT);
-    let context = Context {
+    let context = Controller {
         status_writer: writer.clone(),
         secrets: SecretReader::new(client.clone(), writer.clone()),
         writer,

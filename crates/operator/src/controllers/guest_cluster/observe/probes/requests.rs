@@ -78,11 +78,7 @@ impl Requests {
     }
 
     pub async fn etcd(&self) -> (Probe<Etcd>, bool) {
-        let etcd = EtcdClient {
-            doors: &self.clients,
-            calls: &self.calls,
-            members: &self.members,
-        };
+        let etcd = EtcdClient::new(&self.clients, &self.calls, &self.members);
         let (mut result, quorum_lost) = etcd.observe().await;
         if let (Probe::Known(state), true) = (&mut result, self.has_unreachable_host) {
             etcd.mark_disconnected(state).await;
