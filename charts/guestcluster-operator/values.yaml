@@ -17,7 +17,7 @@ logLevel: info
 # How long a machine may be unhealthy before it is replaced, such as 90s, 5m or 1h.
 unhealthyAfter: 5m
 
-# How often each guest's etcd latency and Node pressure are read: 30s to 10m, or 0s for never.
+# How often each guest's etcd latency and Node pressure are read: 30s to 5m, or 0s for never.
 guestMetricsInterval: 5m
 
 # Additional CIDRs of the infrastructure cluster. Guests with overlapping CIDRs are rejected.

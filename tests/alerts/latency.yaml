@@ -16,11 +16,11 @@ tests:
       - { series: 'container_pressure_memory_waiting_seconds_total{id="/", node="h1"}', values: 0x40 }
       - { series: 'container_pressure_io_waiting_seconds_total{id="/", node="h1"}', values: 0+30x40 }
       - { series: 'container_pressure_io_waiting_seconds_total{id="/", node="h2"}', values: 0+54x40 }
-      - { series: 'guestcluster_operator_etcd_wal_fsync_p99_seconds{namespace="a", cluster="g", machine="g-cp-1"}', values: 0.2x40 }
+      - { series: 'guestcluster_operator_etcd_wal_fsync_p99_seconds{namespace="a", cluster="g", machine="g-cp-1"}', values: 0.2x7 stale _x4 0.2x30 }
       - { series: 'guestcluster_operator_etcd_wal_fsync_p99_seconds{namespace="a", cluster="g", machine="g-cp-2"}', values: 0.01x15 0.2x5 0.01x20 }
       - { series: 'guestcluster_operator_etcd_backend_commit_p99_seconds{namespace="a", cluster="g", machine="g-cp-2"}', values: 0.3x40 }
-      - { series: 'guestcluster_operator_etcd_peer_round_trip_p99_seconds{namespace="a", cluster="g", machine="g-cp-1"}', values: 0.1x40 }
-      - { series: 'guestcluster_operator_etcd_peer_round_trip_p99_seconds{namespace="a", cluster="g", machine="g-cp-2"}', values: 0.2x40 }
+      - { series: 'guestcluster_operator_etcd_peer_round_trip_p99_seconds{namespace="a", cluster="g", machine="g-cp-1"}', values: 0.184x40 }
+      - { series: 'guestcluster_operator_etcd_peer_round_trip_p99_seconds{namespace="a", cluster="g", machine="g-cp-2"}', values: 0.25x40 }
       - { series: 'guestcluster_operator_etcd_leader_changes_seen{namespace="a", cluster="g", machine="g-cp-1"}', values: 7x15 9x4 3x20 }
       - { series: 'guestcluster_operator_etcd_has_leader{namespace="a", cluster="g", machine="g-cp-1"}', values: 1x5 0 0 1x9 0x20 }
       - { series: 'guestcluster_operator_guest_api_latency_seconds{namespace="a", name="g"}', values: 0.75x40 }
@@ -59,7 +59,7 @@ tests:
             exp_annotations:
               summary: etcd member g-cp-2 of g reaches its peers slowly from host h2.
               description: >-
-                A round trip to a quorum takes 200ms, and the target is 50ms. Check the host's network and the VM's
+                A round trip to a quorum takes 250ms, and the target is 50ms. Check the host's network and the VM's
                 CPU steal. Host io pressure: 90%.
       - eval_time: 30m
         alertname: EtcdLeaderChanges

@@ -77,7 +77,7 @@ impl Context<'_> {
         let mut reading = on_worker(read::guest(self.clients.clone(), targets)).await;
         let mut readings = lock(readings);
         let last = readings.entry(key).or_default();
-        let wait = last.as_ref().map_or(SECOND_READING, |last| {
+        let wait = last.take().map_or(SECOND_READING, |last| {
             reading.compare_with(last);
             self.interval
         });

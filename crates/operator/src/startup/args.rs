@@ -45,7 +45,7 @@ pub struct Args {
     #[arg(long, value_name = "DURATION", default_value = "5m")]
     pub unhealthy_after: SignedDuration,
 
-    /// How often each guest's etcd latency and Node pressure are read: 30s to 10m, or 0s for never.
+    /// How often each guest's etcd latency and Node pressure are read: 30s to 5m, or 0s for never.
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = metrics_interval)]
     pub guest_metrics_interval: Duration,
 
@@ -167,12 +167,12 @@ pub struct Args {
     pub command: Option<crate::controllers::backup::subcommands::Command>,
 }
 
-/// etcd times its peers every 30 s, and the alerts need several readings in half an hour.
+/// etcd times its peers every 30 s, and the alerts must not fire on one reading.
 fn metrics_interval(text: &str) -> Result<Duration, &'static str> {
     (text.parse().ok())
-        .filter(|time: &SignedDuration| time.is_zero() || (30..=600).contains(&time.as_secs()))
+        .filter(|time: &SignedDuration| time.is_zero() || (30..=300).contains(&time.as_secs()))
         .map(SignedDuration::unsigned_abs)
-        .ok_or("expected a duration from 30s to 10m, or 0s")
+        .ok_or("expected a duration from 30s to 5m, or 0s")
 }
 
 fn annotation_pattern(text: &str) -> Result<String, &'static str> {
@@ -234,8 +234,8 @@ mod tests {
     #[test]
     fn metrics_interval_is_bounded_or_zero() {
         let seconds = |text| metrics_interval(text).ok().map(|time| time.as_secs());
-        assert_eq!(["0s", "30s", "10m"].map(seconds), [0, 30, 600].map(Some));
-        assert_eq!(["1ms", "29s", "11m", "-5m", "5"].map(seconds), [None; 5]);
+        assert_eq!(["0s", "30s", "5m"].map(seconds), [0, 30, 300].map(Some));
+        assert_eq!(["1ms", "29s", "6m", "-5m", "5"].map(seconds), [None; 5]);
     }
 
     #[test]

@@ -57,7 +57,7 @@ impl Member {
         member
     }
 
-    pub fn compare_with(&mut self, last: &Self) {
+    pub fn compare_with(&mut self, last: Self) {
         self.percentiles = std::array::from_fn(|index| {
             let since_last = |now: &[Bucket]| {
                 let mut before = by_peer(&last.histograms[index]);
@@ -69,6 +69,10 @@ impl Member {
             // The slowest peer would blame every member for the network of one.
             peers.get(peers.len().checked_sub(1)? / 2).copied()
         });
+        // A starved member misses some reads, and must not lose the next one too.
+        if self.histograms.iter().all(Vec::is_empty) {
+            self.histograms = last.histograms;
+        }
     }
 
     pub fn gauges(&self, sink: &mut Sink<'_>, labels: &[(&'static str, &str)]) {

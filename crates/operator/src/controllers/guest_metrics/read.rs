@@ -32,9 +32,9 @@ pub(super) struct Reading {
 }
 
 impl Reading {
-    pub fn compare_with(&mut self, last: &Self) {
-        for (name, member) in &mut self.members {
-            if let Some((_, last)) = last.members.iter().find(|(other, _)| other == name) {
+    pub fn compare_with(&mut self, last: Self) {
+        for (name, last) in last.members {
+            if let Some((_, member)) = self.members.iter_mut().find(|(own, _)| *own == name) {
                 member.compare_with(last);
             }
         }
@@ -50,15 +50,20 @@ pub(super) async fn guest(clients: ClientCache, targets: Targets) -> Reading {
     };
     let (members, nodes) = join(members, Box::pin(nodes)).await;
     Reading {
-        members: members.into_iter().flatten().collect(),
+        members,
         nodes: nodes.unwrap_or_default(),
     }
 }
 
-async fn member(clients: &ClientCache, name: String, key: ClientKey) -> Option<(String, Member)> {
-    let client = clients.uncached(&key, READ_TIMEOUT).await.ok()?;
-    let text = head(&client, &name, "/metrics").await?;
-    Some((name, Member::parse(str::from_utf8(&text).ok()?)))
+async fn member(clients: &ClientCache, name: String, key: ClientKey) -> (String, Member) {
+    let text = match clients.uncached(&key, READ_TIMEOUT).await {
+        Ok(client) => head(&client, &name, "/metrics").await.unwrap_or_default(),
+        Err(_) => Vec::new(),
+    };
+    (
+        name,
+        Member::parse(str::from_utf8(&text).unwrap_or_default()),
+    )
 }
 
 pub(super) async fn nodes(client: &Client, names: Vec<String>) -> Vec<(String, Pressure)> {

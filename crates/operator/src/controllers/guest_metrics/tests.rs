@@ -12,10 +12,13 @@ use super::*;
 const ETCD: &str = include_str!("../../../../../tests/fake-guest/recorded/etcd-metrics.txt");
 const SUMMARY: &str = include_str!("../../../../../tests/fake-guest/recorded/summary.json");
 
-/// Returns the gauges of a member after two readings, in thousandths.
-fn exported(before: &str, now: &str) -> Vec<String> {
-    let (mut member, metrics) = (Member::parse(now), Metrics::new("t"));
-    member.compare_with(&Member::parse(before));
+/// Returns the gauges of a member after these readings, in thousandths.
+fn exported(readings: &[&str]) -> Vec<String> {
+    let (mut member, metrics) = (Member::default(), Metrics::new("t"));
+    for text in readings {
+        let last = std::mem::replace(&mut member, Member::parse(text));
+        member.compare_with(last);
+    }
     metrics.collect(move |sink| member.gauges(sink, &[("machine", "m")]));
     let gauge = |line: &str| {
         let (name, value) = line
@@ -50,8 +53,10 @@ fn reads_a_real_member() {
         "peer_round_trip_p99_seconds 0.4",
         "wal_fsync_p99_seconds 1.0",
     ];
-    assert_eq!(exported(&started, ETCD), expected);
-    assert_eq!(exported("", ETCD), expected[1..2], "a first reading");
+    assert_eq!(exported(&[&started, ETCD]), expected);
+    assert!(exported(&[&started, ETCD, ""]).is_empty(), "a failed read");
+    assert_eq!(exported(&[&started, "", ETCD]), expected, "the next read");
+    assert_eq!(exported(&[ETCD]), expected[1..2], "a first reading");
 }
 
 #[rstest]
@@ -68,7 +73,7 @@ fn percentile_since_the_last_reading(#[case] now: &str, #[case] expected: Option
     let fsyncs = |counts| histogram("disk_wal_fsync_duration_seconds_bucket{", counts);
     let expected = expected.map(|value| format!("wal_fsync_p99_seconds {value}"));
     assert_eq!(
-        exported(&fsyncs("900 1000 1000"), &fsyncs(now)),
+        exported(&[&fsyncs("900 1000 1000"), &fsyncs(now)]),
         expected.as_slice()
     );
 }
@@ -86,7 +91,7 @@ fn round_trip_is_that_of_a_quorum(#[case] peers: &[&str], #[case] expected: &str
         now += &histogram(&start, counts);
     }
     assert_eq!(
-        exported(&before, &now),
+        exported(&[&before, &now]),
         [format!("peer_round_trip_p99_seconds {expected}")]
     );
 }

@@ -1,4 +1,4 @@
-//! Group `slow-disk`: the shipped rules blame the right host for a real member's slow disk.
+//! Group `latency`: the shipped rules blame the right host for a real member's slow disk.
 
 use std::time::Duration;
 
