@@ -167,6 +167,14 @@ spec:
                     maxItems: 1000
                     type: array
                 type: object
+              waitForDaemonSets:
+                description: "DaemonSets of the infrastructure, such as its CNI and CSI drivers, as `NAMESPACE/NAME`. A stage\nstarts only while each is updated and available on all reachable hosts."
+                items:
+                  maxLength: 317
+                  pattern: ^[-a-z0-9]+/[a-z0-9][-a-z0-9.]*$
+                  type: string
+                maxItems: 16
+                type: array
               waves:
                 default:
                   size: 1

@@ -138,6 +138,10 @@ rules:
   - apiGroups: ["apps"]
     resources: ["deployments"]
     verbs: ["get", "list", "watch", "create", "patch", "delete"]
+  # hold a fleet rollout while the hosts' CNI or CSI is updated
+  - apiGroups: ["apps"]
+    resources: ["daemonsets"]
+    verbs: ["get"]
   # grant them to the CSI controller, unplug volumes after a restore
   - apiGroups: ["subresources.kubevirt.io"]
     resources: ["virtualmachines/addvolume", "virtualmachines/removevolume", "virtualmachineinstances/removevolume"]

@@ -240,6 +240,12 @@ pub const RULES: &[Rule] = &[
         "run the CSI controller and the autoscaler",
     ),
     rule(
+        "apps",
+        &["daemonsets"],
+        &["get"],
+        "hold a fleet rollout while the hosts' CNI or CSI is updated",
+    ),
+    rule(
         "subresources.kubevirt.io",
         HOTPLUG,
         &["update"],

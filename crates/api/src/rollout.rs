@@ -80,6 +80,14 @@ pub struct GuestClusterRolloutSpec {
     /// Continue although the infrastructure's kubelets or API server differ in version.
     #[serde(default)]
     pub ignore_host_version_skew: bool,
+    /// DaemonSets of the infrastructure, such as its CNI and CSI drivers, as `NAMESPACE/NAME`. A stage
+    /// starts only while each is updated and available on all reachable hosts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(max = 16),
+        inner(length(max = 317), pattern("^[-a-z0-9]+/[a-z0-9][-a-z0-9.]*$"))
+    )]
+    pub wait_for_daemon_sets: Vec<String>,
     /// Start no further stage. Guests that have started finish their update.
     #[serde(default)]
     pub paused: bool,

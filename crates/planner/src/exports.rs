@@ -121,6 +121,7 @@ pub mod class {
         pub use crate::fleet::class::rollout::refresh::{is_refresh_due, with_refresh};
         pub use crate::fleet::class::rollout::withdrawal::with_rollouts;
         pub use crate::fleet::class::rollout::{InfraVersions, Input, is_finished, plan, releases};
+        pub use crate::fleet::class::rollout::{daemon_sets::DaemonSetProgress, is_stage_due};
     }
 }
 

@@ -3,6 +3,7 @@
 //! Scenarios whose outcome is decided before a machine boots use fake guests.
 
 mod blocked;
+mod daemon_sets;
 mod hosts;
 mod images;
 pub(crate) mod source_ranges;
@@ -35,6 +36,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(storage::host_local_storage, faults),
         scenario!(images::image_version_mismatch, faults),
         scenario!(source_ranges::source_ranges, faults),
+        scenario!(daemon_sets::rollout_waits_for_daemon_set, faults),
         scenario!(hosts::no_cpu_manager, faults),
     ]
 }

@@ -2,6 +2,8 @@
 
 #![cfg(test)]
 
+mod daemon_sets;
+
 use guestcluster_api::rollout::RolloutPhase::{
     self, Blocked, Completed, Halted, Paused, Soaking, Updating, WaitingForClass,
     WaitingForInfrastructure, WaitingForWindow,
@@ -55,6 +57,7 @@ impl Fleet {
                 api_server: "v1.36.4-vendor".to_owned(),
                 kubelets: ["v1.36.3".to_owned()].into(),
                 kubevirt: from_value(json!({ "phase": "Deployed" })).unwrap(),
+                ..InfraVersions::default()
             },
             now: "2035-01-01T00:00:00Z".parse().unwrap(),
         }

@@ -1,12 +1,19 @@
 //! Advances the rollouts of a class.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use guestcluster_api::{GuestCluster, GuestClusterClass};
+use guestcluster_foreign::core::HostCondition;
 use guestcluster_planner::class::rollout::{
-    InfraVersions, Input, is_finished, is_refresh_due, plan,
+    DaemonSetProgress, InfraVersions, Input, is_finished, is_refresh_due, is_stage_due, plan,
 };
+use guestcluster_planner::observed::Probe;
 use guestcluster_shell::clock::now;
 use guestcluster_shell::events::{EventRecord, Severity};
-use kube::Api;
+use k8s_openapi::api::apps::v1::DaemonSet;
+use kube::api::ListParams;
+use kube::core::Selector;
+use kube::{Api, ResourceExt};
 
 use super::Reconcile;
 use crate::error::Error;
@@ -26,15 +33,26 @@ impl Reconcile<'_> {
                     || class.is_some_and(|class| is_refresh_due(rollout, class, guests, now())))
         });
         for rollout in rollouts.iter().map(AsRef::as_ref) {
-            let infra = &self.infra_versions().await?;
-            let status = plan(&Input {
-                rollout,
-                class,
-                guests,
-                rejection: &|guest| Some(stores.admit(guest, |_| true)?.rejection?.message),
-                infra,
-                now: now(),
-            });
+            let mut infra = self.infra_versions().await?;
+            let next = |infra: &InfraVersions| {
+                plan(&Input {
+                    rollout,
+                    class,
+                    guests,
+                    rejection: &|guest| Some(stores.admit(guest, |_| true)?.rejection?.message),
+                    infra,
+                    now: now(),
+                })
+            };
+            let mut status = next(&infra);
+            if is_stage_due(&status) {
+                for name in &rollout.spec.wait_for_daemon_sets {
+                    infra
+                        .daemon_sets
+                        .insert(name.clone(), self.daemon_set(name).await);
+                }
+                status = next(&infra);
+            }
             let api = Api::all(self.context.infra.client.clone());
             self.writer.apply(&self.key, &api, rollout, &status).await?;
             if rollout
@@ -63,6 +81,35 @@ impl Reconcile<'_> {
         Ok(!rollouts.is_empty())
     }
 
+    async fn daemon_set(&self, qualified: &str) -> Probe<Option<DaemonSetProgress>> {
+        let (namespace, name) = qualified.split_once('/').unwrap_or_default();
+        let infra = &self.context.infra;
+        // A host that reports `False` still counts, because its new CNI may be the cause.
+        let is_silent = |c: &HostCondition| c.type_ == "Ready" && c.status == "Unknown";
+        let mut hosts = self.context.stores.hosts.all();
+        hosts.retain(|host| host.status.conditions.iter().any(is_silent));
+        let unreachable: BTreeSet<_> = hosts.iter().map(|host| host.name_any()).collect();
+        let read = async {
+            let sets = Api::<DaemonSet>::namespaced(infra.client.clone(), namespace);
+            let Some(mut set) = sets.get_opt(name).await? else {
+                return Ok(None);
+            };
+            let mut pods = Vec::new();
+            if let Some(spec) = set.spec.take().filter(|_| !unreachable.is_empty()) {
+                let selector = Selector::try_from(spec.selector).unwrap_or_default();
+                let api = Api::namespaced(infra.client.clone(), namespace);
+                let own = ListParams::default().labels_from(&selector);
+                pods = api.list(&own).await?.items;
+            }
+            Ok(Some(DaemonSetProgress::new(&set, &pods, &unreachable)))
+        };
+        let call = format!("get DaemonSet {qualified}");
+        match infra.writer.with_timeout(call, Box::pin(read)).await {
+            Ok(progress) => Probe::Known(progress),
+            Err(error) => Probe::Unreachable(error.to_string()),
+        }
+    }
+
     async fn infra_versions(&self) -> Result<InfraVersions, Error> {
         let context = self.context;
         let call = "get the API server's version".to_owned();
@@ -76,6 +123,7 @@ impl Reconcile<'_> {
             .iter()
             .filter_map(|host| Some(host.status.node_info.clone()?.kubelet_version));
         Ok(InfraVersions {
+            daemon_sets: BTreeMap::new(),
             api_server: version.git_version,
             kubelets: kubelets.filter(|version| !version.is_empty()).collect(),
             kubevirt: context

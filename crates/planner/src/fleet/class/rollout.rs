@@ -3,6 +3,7 @@
 //! The only output is its status. A guest that has a wave there moves to the new revision in its
 //! own reconcile, so an operator restart loses nothing.
 
+pub(crate) mod daemon_sets;
 mod gates;
 mod progress;
 pub(crate) mod refresh;
@@ -73,6 +74,12 @@ pub fn is_finished(rollout: &GuestClusterRollout) -> bool {
         status.phase == RolloutPhase::Completed
             && status.observed_generation == rollout.metadata.generation
     })
+}
+
+/// Returns whether a [`plan`] without the rollout's DaemonSets must be repeated with them.
+pub fn is_stage_due(status: &GuestClusterRolloutStatus) -> bool {
+    let is_retrying = |entry: &GuestProgress| entry.state == GuestState::Retrying;
+    status.phase == RolloutPhase::WaitingForInfrastructure || status.guests.iter().any(is_retrying)
 }
 
 /// Returns the next status of an unfinished rollout.

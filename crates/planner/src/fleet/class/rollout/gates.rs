@@ -1,12 +1,14 @@
 //! What keeps a rollout from starting a stage, apart from its guests.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::rollout::RolloutPhase;
 use guestcluster_foreign::kubevirt::KubeVirtStatus;
 use jiff1::tz::TimeZone;
 
+use super::daemon_sets::{DaemonSetProgress, problem};
 use super::{Input, Outcome};
+use crate::model::observed::Probe;
 use crate::model::version::{minor_release, parse_version};
 use crate::model::window::opening;
 
@@ -19,6 +21,8 @@ pub struct InfraVersions {
     pub kubelets: BTreeSet<String>,
     /// Status of the KubeVirt installation.
     pub kubevirt: KubeVirtStatus,
+    /// The entries of `waitForDaemonSets` that were read. `None` is one that does not exist.
+    pub daemon_sets: BTreeMap<String, Probe<Option<DaemonSetProgress>>>,
 }
 
 pub(super) fn class(input: &Input<'_>) -> Option<Outcome> {
@@ -53,6 +57,7 @@ pub(super) fn infrastructure(input: &Input<'_>) -> Option<Outcome> {
         api_server,
         kubelets,
         kubevirt,
+        daemon_sets,
     } = input.infra;
     // The phase stays Deployed during an upgrade.
     let target = kubevirt
@@ -80,7 +85,12 @@ pub(super) fn infrastructure(input: &Input<'_>) -> Option<Outcome> {
             kubelets.join(", ")
         )
     } else {
-        return None;
+        let mut names = input.rollout.spec.wait_for_daemon_sets.iter();
+        let (name, problem) =
+            names.find_map(|name| Some((name, problem(daemon_sets.get(name))?)))?;
+        format!(
+            "DaemonSet {name} {problem}: finish its rollout, or remove it from spec.waitForDaemonSets"
+        )
     };
     Some((RolloutPhase::WaitingForInfrastructure, message))
 }
