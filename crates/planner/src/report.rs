@@ -103,7 +103,7 @@ pub fn status(
         control_plane,
         workers,
         capacity: conditions::capacity(desired, observed, previous),
-        workers_summary: (desired.topology == Topology::Dedicated)
+        workers_summary: (desired.topology == Topology::Dedicated || desired.pools.len() > 1)
             .then(|| format!("{ready_workers}/{}", desired.worker_count())),
     };
     take_back(&mut status, observed, plan);

@@ -9,6 +9,7 @@
 //! 3. A restart cannot surge, so it may always take one. Only one pool restarts workers at a time.
 //!    It waits only for workers that may be about to return, and for at most [`MAX_WAIT`].
 //! 4. A pool that shrinks while another grows gives up its workers as the new ones become usable.
+//! 5. For restarts, a Converged control plane is one more pool, whose own budget is quorum.
 
 pub(crate) mod handover;
 
@@ -16,6 +17,7 @@ use std::collections::BTreeMap;
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::labels::Role;
+use guestcluster_api::spec::Topology;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::machines::{MachineView, Phase};
@@ -140,7 +142,7 @@ impl<'c, 'a> Budget<'c, 'a> {
             return None;
         }
         let is_disrupted = |m: &&MachineView<'_>| {
-            m.role == Role::Worker
+            shares_pods(self.context, machine, m)
                 && if is_restarting(m) {
                     is_expected(self.context, m)
                 } else {
@@ -150,7 +152,7 @@ impl<'c, 'a> Budget<'c, 'a> {
         if let Some(other) = self.context.machines.values().find(is_disrupted) {
             return Some(format!("{} is being drained or is not ready", other.name));
         }
-        (!self.allows_restart(machine)).then(|| {
+        (machine.role == Role::Worker && !self.allows_restart(machine)).then(|| {
             format!(
                 "pool {} has too few usable workers for its rollout.maxUnavailable",
                 machine.pool
@@ -158,11 +160,11 @@ impl<'c, 'a> Budget<'c, 'a> {
         })
     }
 
-    /// Returns what the restart of a worker on another host must wait for.
+    /// Returns what the restart of a machine on another host must wait for.
     pub(crate) fn restart_blocker(&self, machine: &MachineView<'_>) -> Option<String> {
         let context = self.context;
         let deadline = after(recorded_hold(machine).unwrap_or(context.now), MAX_WAIT);
-        if machine.role != Role::Worker || !machine.is_usable() || context.now >= deadline {
+        if !machine.is_usable() || context.now >= deadline {
             return None;
         }
         let is_short = !self.allows_restart(machine);
@@ -183,9 +185,9 @@ impl<'c, 'a> Budget<'c, 'a> {
             } else {
                 // The removal of a worker that is down may yet be cancelled.
                 let may_return = other.joined_before() && !other.is_up() && !other.is_leaving();
-                is_last || is_restarting(other) || may_return
+                (is_last && other.role == machine.role) || is_restarting(other) || may_return
             };
-            other.role == Role::Worker
+            shares_pods(context, machine, other)
                 && is_needed
                 && is_expected(context, other)
                 && (expects_room || other.lack_of_room().is_none())
@@ -233,6 +235,19 @@ fn recorded_hold(machine: &MachineView<'_>) -> Option<Timestamp> {
         .previous
         .filter(|p| p.host.as_deref() == machine.host())?;
     Some(previous.eviction_held_since.as_ref()?.0)
+}
+
+/// Returns whether the restart of `machine` must consider `other`, which may run the same application.
+pub(crate) fn shares_pods(
+    context: &Context<'_>,
+    machine: &MachineView<'_>,
+    other: &MachineView<'_>,
+) -> bool {
+    if machine.role == other.role {
+        return machine.role == Role::Worker;
+    }
+    // Without a spare host, a member returns only after the drain.
+    context.desired.topology == Topology::Converged && !other.waits_for_host
 }
 
 fn is_restarting(machine: &MachineView<'_>) -> bool {

@@ -96,8 +96,9 @@ fn obstacle(context: &Context<'_>, machine: &MachineView<'_>) -> Option<String> 
 
 /// A restart that cannot begin is not selected, so that it holds up no rollout.
 fn other_machine(context: &Context<'_>, machine: &MachineView<'_>) -> Option<String> {
+    let for_pods = Budget::new(context).requested_restart_blocker(machine);
     if machine.role == Role::Worker {
-        return Budget::new(context).requested_restart_blocker(machine);
+        return for_pods;
     }
     if has_started(context, machine) {
         return None;
@@ -106,5 +107,6 @@ fn other_machine(context: &Context<'_>, machine: &MachineView<'_>) -> Option<Str
     if let Some(other) = others.find(|m| !m.joined_before() && machine.is_up()) {
         return Some(other.state());
     }
-    quorum::disruption_blocker(context, machine, Restart).map(|need| format!("it needs {need}"))
+    let need = quorum::disruption_blocker(context, machine, Restart);
+    need.map(|need| format!("it needs {need}")).or(for_pods)
 }

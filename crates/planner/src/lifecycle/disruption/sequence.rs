@@ -4,8 +4,9 @@ use guestcluster_api::Reason;
 use guestcluster_api::labels::Role;
 use k8s_openapi::jiff::SignedDuration;
 
+use super::workers::TURN;
 use super::{Disruption, Wait, drain, forced, latency, live_migration, load_balancers, traffic};
-use crate::facts::availability::{Budget, max_drains};
+use crate::facts::availability::{Budget, max_drains, shares_pods};
 use crate::facts::machines::{MachineView, Phase};
 use crate::facts::removal::Grounds;
 use crate::facts::{Context, eviction, quorum};
@@ -138,6 +139,9 @@ fn run_steps(
             return Err(Wait::For(cause));
         }
     }
+    if may_wait && machine.is_usable() && !reason.is_remediation() {
+        wait_for_other_role(context, plan, machine)?;
+    }
     drain::step(context, plan, machine, reason)?;
     load_balancers::withdraw(context, plan, machine)?;
     traffic::withdraw(context, plan, machine)?;
@@ -148,6 +152,37 @@ fn run_steps(
         remove_etcd_member(plan, machine)?;
     }
     take_down(context, plan, disruption, cause);
+    Ok(())
+}
+
+/// In a Converged guest, the roles take turns to drain, as pools do. Each selects its own machines,
+/// so the other's cordon may be in this very plan.
+fn wait_for_other_role(
+    context: &Context<'_>,
+    plan: &PlanBuilder,
+    machine: &MachineView<'_>,
+) -> Result<(), Wait> {
+    let holds_turn = |other: &MachineView<'_>| {
+        let planned = plan.inner.actions.iter().find_map(|action| match action {
+            Action::SetDrain { node, since, .. } if *node == other.name => *since,
+            _ => None,
+        });
+        let since = planned.or(other.node.and_then(|node| node.drained_since));
+        !other.is_leaving()
+            && max_drains(context, &other.pool) == 1
+            && since.is_some_and(|since| context.now.duration_since(since) < TURN)
+    };
+    let others = context.machines.values();
+    for other in others.filter(|m| m.role != machine.role && shares_pods(context, machine, m)) {
+        if holds_turn(other) {
+            return Err(Wait::For(format!("the drain of {}", other.name)));
+        }
+        // The worker's proxy may have lost its watches with that API server. While it stays a backend,
+        // it would forward to evicted Pods.
+        if other.role == Role::ControlPlane && context.observed.warming_up.contains(&other.name) {
+            load_balancers::wait_for_warm_up(context, machine)?;
+        }
+    }
     Ok(())
 }
 

@@ -14,7 +14,7 @@ use crate::model::observed::Migratable;
 use crate::model::time::after;
 
 /// How long a drain may hold up another pool: the default grace period of a Pod.
-const TURN: SignedDuration = SignedDuration::from_secs(30);
+pub(super) const TURN: SignedDuration = SignedDuration::from_secs(30);
 /// Drains that have all been blocked for this long may be waiting for each other's Nodes.
 const DEADLOCK_AFTER: SignedDuration = SignedDuration::from_mins(10);
 

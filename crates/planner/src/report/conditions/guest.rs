@@ -27,11 +27,11 @@ pub(super) fn control_plane(facts: &Facts<'_>) -> Verdict {
         Probe::Known(_) | Probe::NotAsked if u32::try_from(ready).is_ok_and(|r| r >= desired) => {
             yes(
                 Reason::Available,
-                message + &node_pressure(facts, Role::ControlPlane),
+                message + &node_pressure(facts, &[Role::ControlPlane]),
             )
         }
         Probe::Known(_) => {
-            let (reason, detail) = not_ready(facts, Role::ControlPlane);
+            let (reason, detail) = not_ready(facts, &[Role::ControlPlane]);
             yes(reason, format!("{message}{detail}"))
         }
         Probe::NotAsked => unknown(Reason::Pending, message),
@@ -50,24 +50,21 @@ fn first_machine(facts: &Facts<'_>) -> String {
 }
 
 pub(super) fn workers(facts: &Facts<'_>) -> Verdict {
-    let (role, ready, desired) = match facts.desired.topology {
-        Topology::Dedicated => {
-            // Surplus machines of one pool do not make up for another.
-            let wanted = |pool: &PoolStatus| {
-                let replicas = facts.desired.pool(&pool.name)?.replicas;
-                Some(pool.ready.min(i32::try_from(replicas).ok()?))
-            };
-            let ready = facts.status.workers.iter().filter_map(wanted).sum();
-            (Role::Worker, ready, facts.desired.worker_count())
-        }
+    // Surplus machines of one pool do not make up for another.
+    let wanted = |pool: &PoolStatus| {
+        let replicas = facts.desired.pool(&pool.name)?.replicas;
+        Some(pool.ready.min(i32::try_from(replicas).ok()?))
+    };
+    let mut ready: i32 = facts.status.workers.iter().filter_map(wanted).sum();
+    let mut desired = facts.desired.worker_count();
+    let roles: &[Role] = match facts.desired.topology {
+        Topology::Dedicated => &[Role::Worker],
         // Control-plane machines double as workers.
         Topology::Converged => {
-            let ready = facts.status.control_plane.ready;
-            (
-                Role::ControlPlane,
-                ready,
-                facts.desired.control_plane_size(),
-            )
+            let size = facts.desired.control_plane_size();
+            ready += facts.status.control_plane.ready.min(size.cast_signed());
+            desired += size;
+            &[Role::ControlPlane, Role::Worker]
         }
     };
     let message = format!("{ready} of {desired} workers are ready");
@@ -77,9 +74,9 @@ pub(super) fn workers(facts: &Facts<'_>) -> Verdict {
             let message = "Cannot read the Nodes: see the ControlPlaneAvailable condition";
             return unknown(Reason::GuestUnreachable, message);
         }
-        return yes(Reason::Available, message + &node_pressure(facts, role));
+        return yes(Reason::Available, message + &node_pressure(facts, roles));
     }
-    let (reason, detail) = not_ready(facts, role);
+    let (reason, detail) = not_ready(facts, roles);
     let pending = reason == Reason::Degraded && !facts.status.initialised;
     let reason = if pending {
         Reason::Provisioning
@@ -89,10 +86,10 @@ pub(super) fn workers(facts: &Facts<'_>) -> Verdict {
     no(reason, format!("{message}{detail}"))
 }
 
-/// Describes the machines of a role that are not ready.
-fn not_ready(facts: &Facts<'_>, role: Role) -> (Reason, String) {
+/// Describes the machines of these roles that are not ready.
+fn not_ready(facts: &Facts<'_>, roles: &[Role]) -> (Reason, String) {
     let unready = || {
-        let of_role = facts.machines.values().filter(|m| m.role == role);
+        let of_role = facts.machines.values().filter(|m| roles.contains(&m.role));
         of_role.filter(|m| m.phase() != Phase::Ready)
     };
     let reason = if unready().any(|m| m.phase() == Phase::Failed) {
@@ -115,8 +112,8 @@ fn not_ready(facts: &Facts<'_>, role: Role) -> (Reason, String) {
 
 /// Describes the Nodes that reject new Pods because of [node
 /// pressure](https://kubernetes.io/docs/concepts/scheduling-eviction/node-pressure-eviction/).
-fn node_pressure(facts: &Facts<'_>, role: Role) -> String {
-    let of_role = facts.machines.values().filter(|m| m.role == role);
+fn node_pressure(facts: &Facts<'_>, roles: &[Role]) -> String {
+    let of_role = facts.machines.values().filter(|m| roles.contains(&m.role));
     let pressured = of_role.filter_map(|machine| {
         let taints = machine.node?.taints.iter();
         let resources = taints.filter_map(|taint| match taint.as_str() {
