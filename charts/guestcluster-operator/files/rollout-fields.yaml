@@ -2,6 +2,7 @@
 - classRef
 - controlPlane.apiServer
 - controlPlane.audit
+- controlPlane.auditWebhook
 - controlPlane.certificateValidityPeriod
 - controlPlane.controllerManager
 - controlPlane.endpoint.certSANs

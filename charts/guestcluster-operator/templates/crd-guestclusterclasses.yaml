@@ -799,6 +799,26 @@ spec:
                                 type: array
                             type: object
                         type: object
+                      auditWebhook:
+                        nullable: true
+                        properties:
+                          ca:
+                            maxLength: 65536
+                            nullable: true
+                            pattern: -----BEGIN CERTIFICATE-----
+                            type: string
+                          tokenFile:
+                            maxLength: 1024
+                            nullable: true
+                            pattern: ^(/[-A-Za-z0-9_][-A-Za-z0-9._]*)+$
+                            type: string
+                          url:
+                            maxLength: 1000
+                            type: string
+                            x-kubernetes-validations:
+                            - message: url must be an HTTPS URL without credentials, a query or a trailing slash, such as https://audit.example.com/{namespace}/{name}
+                              rule: self.matches('^https://([-a-z0-9.]|[{]name(space)?[}])+(:[0-9]{1,5})?(/([-A-Za-z0-9._~]|[{]name(space)?[}])+)*$')
+                        type: object
                       certificateValidityPeriod:
                         maxLength: 10
                         type: string

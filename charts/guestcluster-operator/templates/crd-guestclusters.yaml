@@ -461,6 +461,32 @@ spec:
                     required:
                     - policy
                     type: object
+                  auditWebhook:
+                    description: "A receiver that gets the audit events too, because a machine's log is deleted with it. Needs\n`audit` or `security.hardened`."
+                    nullable: true
+                    properties:
+                      ca:
+                        description: "PEM certificates of the receiver's CA. Default: the machine's trust store."
+                        maxLength: 65536
+                        nullable: true
+                        pattern: -----BEGIN CERTIFICATE-----
+                        type: string
+                      tokenFile:
+                        description: Path of the entry of `controlPlane.node.files` that holds a bearer token.
+                        maxLength: 1024
+                        nullable: true
+                        pattern: ^(/[-A-Za-z0-9_][-A-Za-z0-9._]*)+$
+                        type: string
+                      url:
+                        description: "HTTPS URL that the events are posted to. They do not name their cluster, so `{namespace}` and\n`{name}` stand for the GuestCluster's."
+                        maxLength: 1000
+                        type: string
+                        x-kubernetes-validations:
+                        - message: url must be an HTTPS URL without credentials, a query or a trailing slash, such as https://audit.example.com/{namespace}/{name}
+                          rule: self.matches('^https://([-a-z0-9.]|[{]name(space)?[}])+(:[0-9]{1,5})?(/([-A-Za-z0-9._~]|[{]name(space)?[}])+)*$')
+                    required:
+                    - url
+                    type: object
                   certificateValidityPeriod:
                     default: 8760h
                     description: "Lifetime of a machine's certificates, in hours or minutes, such as `8760h` (kubeadm's\n`certificateValidityPeriod`). The machine is replaced when a third of it remains."
@@ -620,7 +646,7 @@ spec:
                       rule: self.type != 'NodePort' || self.port == 6443 || (self.port >= 30000 && self.port <= 32767)
                     - message: "loadBalancerClass and sourceRanges apply only to endpoint type LoadBalancer: remove them or change the type"
                       rule: self.type == 'LoadBalancer' || (!has(self.loadBalancerClass) && !has(self.sourceRanges))
-                    - message: "loadBalancerClass is immutable, as it is on a Service: create a new cluster"
+                    - message: "loadBalancerClass is immutable, as it is on a Service: create a new cluster. To keep the guest's data, see \"Change an immutable field\" in docs/disaster-recovery.md"
                       rule: "has(self.loadBalancerClass) ? (has(oldSelf.loadBalancerClass) && self.loadBalancerClass == oldSelf.loadBalancerClass) : !has(oldSelf.loadBalancerClass)"
                     - message: "endpoint type VIP and vip go together: set both or neither"
                       rule: (self.type == 'VIP') == has(self.vip)
@@ -1334,10 +1360,12 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: "encryptionAtRest is immutable, because API servers without the key could not read Secrets during the rollout: create a new cluster"
+                - message: "encryptionAtRest is immutable, because API servers without the key could not read Secrets during the rollout: create a new cluster. To keep the guest's data, see \"Change an immutable field\" in docs/disaster-recovery.md"
                   rule: (has(self.encryptionAtRest) && self.encryptionAtRest) == (has(oldSelf.encryptionAtRest) && oldSelf.encryptionAtRest)
                 - message: "audit-policy-file conflicts with audit: remove it from apiServer.extraArgs"
                   rule: "!(has(self.audit) && has(self.apiServer.extraArgs) && 'audit-policy-file' in self.apiServer.extraArgs)"
+                - message: "audit-webhook-config-file conflicts with auditWebhook: remove it from apiServer.extraArgs"
+                  rule: "!(has(self.auditWebhook) && has(self.apiServer.extraArgs) && 'audit-webhook-config-file' in self.apiServer.extraArgs)"
                 - message: "authentication-config conflicts with oidc: remove it from apiServer.extraArgs"
                   rule: "!(has(self.oidc) && has(self.apiServer.extraArgs) && 'authentication-config' in self.apiServer.extraArgs)"
                 - message: "encryption-provider-config conflicts with encryptionAtRest: remove it from apiServer.extraArgs"
@@ -1797,8 +1825,10 @@ spec:
                       rule: isCIDR(self) && cidr(self).ip().family() == 4 && cidr(self) == cidr(self).masked() && cidr(self).prefixLength() >= 12 && cidr(self).prefixLength() <= 24
                 type: object
                 x-kubernetes-validations:
-                - message: "dnsDomain and machine are immutable, because certificates and Nodes depend on them: create a new cluster"
-                  rule: self.dnsDomain == oldSelf.dnsDomain && self.machine == oldSelf.machine
+                - message: "dnsDomain is immutable, because certificates and Nodes depend on it: create a new cluster"
+                  rule: self.dnsDomain == oldSelf.dnsDomain
+                - message: "machine is immutable, because certificates and Nodes depend on it: create a new cluster. To keep the guest's data, see \"Change an immutable field\" in docs/disaster-recovery.md"
+                  rule: self.machine == oldSelf.machine
                 - message: "podCIDR and serviceCIDR overlap: use disjoint CIDRs, such as 10.200.0.0/16 and 10.201.0.0/16"
                   rule: "!isCIDR(self.podCIDR) || !isCIDR(self.serviceCIDR) || (!cidr(self.podCIDR).containsIP(cidr(self.serviceCIDR).ip()) && !cidr(self.serviceCIDR).containsIP(cidr(self.podCIDR).ip()))"
                 - message: "binding Masquerade gives every VM the address 10.0.2.2: use a podCIDR and serviceCIDR outside 10.0.2.0/24"
@@ -2256,13 +2286,13 @@ spec:
                   rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
               topology:
                 default: Dedicated
-                description: "Where workloads run. `Dedicated`: on worker machines. `Converged`: on the control-plane\nmachines, with resources reserved for the API server and etcd. Immutable."
+                description: "Where workloads run. `Dedicated`: on worker machines. `Converged`: also on the control-plane\nmachines, with resources reserved for the API server and etcd. Immutable."
                 enum:
                 - Dedicated
                 - Converged
                 type: string
                 x-kubernetes-validations:
-                - message: "topology is immutable: create a new cluster"
+                - message: "topology is immutable: create a new cluster. To keep the guest's data, see \"Change an immutable field\" in docs/disaster-recovery.md"
                   rule: self == oldSelf
               version:
                 description: "Kubernetes version of the guest, such as `v1.36.3`. A minor after v1.37 is accepted with a\nwarning. Required without a class. With one, it pins one of the class's versions, and a minor\nsuch as `v1.36` follows the newest patch that the class offers."
@@ -3243,18 +3273,18 @@ spec:
               rule: "!has(self.node) || ((has(self.node.files) ? self.node.files.map(x, size(x.path) + (has(x.content) ? size(x.content) : 0)).sum() : 0) + (has(self.node.preKubeadmCommands) ? self.node.preKubeadmCommands.map(x, size(x)).sum() : 0) + (has(self.node.postKubeadmCommands) ? self.node.postKubeadmCommands.map(x, size(x)).sum() : 0) + (has(self.node.trustedCAs) ? self.node.trustedCAs.map(x, size(x)).sum() : 0) + (has(self.node.sshAuthorizedKeys) ? self.node.sshAuthorizedKeys.map(x, size(x)).sum() : 0)) * size(self.workers) <= 4194304"
             - message: worker pool names must be unique
               rule: self.workers.all(w, self.workers.exists_one(o, o.name == w.name))
-            - message: "topology Converged cannot have worker pools: remove workers, or set topology: Dedicated"
-              rule: self.topology != 'Converged' || self.workers.size() == 0
             - message: "profile Lab allows only one control-plane machine: set controlPlane.replicas: 1, or profile: Production"
               rule: self.profile != 'Lab' || !has(self.controlPlane.replicas) || self.controlPlane.replicas == 1
             - message: "credentials.rotation.step Drop must follow Sign of the same generation: set step: Sign, and renew your kubeconfigs and tokens first"
               rule: "!(has(self.credentials) && has(self.credentials.rotation)) || self.credentials.rotation.step != 'Drop' || (has(oldSelf.credentials) && has(oldSelf.credentials.rotation) && (self.credentials.rotation.generation < oldSelf.credentials.rotation.generation || (self.credentials.rotation.generation == oldSelf.credentials.rotation.generation && oldSelf.credentials.rotation.step != 'Trust')))"
-            - message: "security.serviceAccountIssuer is immutable, because a change would end every token: create a new cluster. If a class had set it, add classRef again, and set it in the edit that removes classRef"
+            - message: "security.serviceAccountIssuer is immutable, because a change would end every token: create a new cluster. If a class had set it, add classRef again, and set it in the edit that removes classRef. To keep the guest's data, see \"Change an immutable field\" in docs/disaster-recovery.md"
               rule: "has(self.classRef) || has(oldSelf.classRef) || (has(self.security) && has(self.security.serviceAccountIssuer) ? self.security.serviceAccountIssuer : '') == (has(oldSelf.security) && has(oldSelf.security.serviceAccountIssuer) ? oldSelf.security.serviceAccountIssuer : '')"
-            - message: "security.hardened includes encryption at rest, which is immutable: keep its value, or create a new cluster. The plugin's create leaves it out with --no-hardening. If a class had set it, add classRef again, and set it in the edit that removes classRef"
+            - message: "security.hardened includes encryption at rest, which is immutable: keep its value, or create a new cluster. The plugin's create leaves it out with --no-hardening. If a class had set it, add classRef again, and set it in the edit that removes classRef. To keep the guest's data, see \"Change an immutable field\" in docs/disaster-recovery.md"
               rule: has(self.classRef) || has(oldSelf.classRef) || ((has(self.controlPlane.encryptionAtRest) && self.controlPlane.encryptionAtRest) || (has(self.security) && has(self.security.hardened) && self.security.hardened)) == ((has(self.controlPlane.encryptionAtRest) && self.controlPlane.encryptionAtRest) || (has(oldSelf.security) && has(oldSelf.security.hardened) && oldSelf.security.hardened))
             - message: "security.groupBindings needs the users' groups: set controlPlane.oidc.groupsClaim"
               rule: has(self.classRef) || !has(self.security) || !has(self.security.groupBindings) || size(self.security.groupBindings) == 0 || !has(self.controlPlane.oidc) || has(self.controlPlane.oidc.groupsClaim)
+            - message: "controlPlane.auditWebhook needs an audit policy: set controlPlane.audit"
+              rule: has(self.classRef) || !has(self.controlPlane.auditWebhook) || has(self.controlPlane.audit) || (has(self.security) && has(self.security.hardened) && self.security.hardened)
             - message: tenant is immutable, because it is a label on every machine
               rule: "has(self.tenant) ? has(oldSelf.tenant) && self.tenant == oldSelf.tenant : !has(oldSelf.tenant)"
             - message: "spec.version is required: set it, or set classRef"
@@ -4406,7 +4436,7 @@ spec:
         - message: "without the class's image, all machines would be replaced: set spec.image in the edit that removes classRef"
           rule: has(self.spec.classRef) || !has(oldSelf.spec.classRef) || has(self.spec.image) || !has(oldSelf.status) || !oldSelf.status.initialised || has(oldSelf.status.nodeImages)
         - fieldPath: .spec.controlPlane.endpoint
-          message: "endpoint type, port, gateway and vip are immutable once the guest has a machine, because kubeconfigs depend on them: change host, or create a new cluster"
+          message: "endpoint type, port, gateway and vip are immutable once the guest has a machine, because kubeconfigs depend on them: change host, or create a new cluster. To keep the guest's data, see \"Change an immutable field\" in docs/disaster-recovery.md"
           rule: "((has(self.spec.controlPlane.endpoint.gateway) ? has(oldSelf.spec.controlPlane.endpoint.gateway) && self.spec.controlPlane.endpoint.gateway == oldSelf.spec.controlPlane.endpoint.gateway : !has(oldSelf.spec.controlPlane.endpoint.gateway)) && (has(self.spec.controlPlane.endpoint.port) ? has(oldSelf.spec.controlPlane.endpoint.port) && self.spec.controlPlane.endpoint.port == oldSelf.spec.controlPlane.endpoint.port : !has(oldSelf.spec.controlPlane.endpoint.port)) && (has(self.spec.controlPlane.endpoint.type) ? has(oldSelf.spec.controlPlane.endpoint.type) && self.spec.controlPlane.endpoint.type == oldSelf.spec.controlPlane.endpoint.type : !has(oldSelf.spec.controlPlane.endpoint.type)) && (has(self.spec.controlPlane.endpoint.vip) ? has(oldSelf.spec.controlPlane.endpoint.vip) && self.spec.controlPlane.endpoint.vip == oldSelf.spec.controlPlane.endpoint.vip : !has(oldSelf.spec.controlPlane.endpoint.vip))) || !has(oldSelf.status) || (!oldSelf.status.initialised && !has(oldSelf.status.originalUID) && !has(oldSelf.status.restore) && size(oldSelf.status.controlPlane.machines) == 0 && oldSelf.status.workers.all(w, size(w.machines) == 0))"
         - fieldPath: .spec.network
           message: "podCIDR, serviceCIDR and overlayPort are immutable once the guest has a machine, because certificates and Nodes depend on them: create a new cluster"

@@ -35,7 +35,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 pub use addons::{AddonManifest, Addons};
 pub use capacity::{CapacityPolicy, CapacityScope, CoLocation, MaxPerHostPolicy, Repair};
-pub use control_plane::{Audit, Component, ControlPlane, Oidc};
+pub use control_plane::{Audit, AuditWebhook, Component, ControlPlane, Oidc};
 pub use credentials::{Credentials, Rotation, RotationStep};
 pub use device::{Device, DeviceKind};
 pub use disk::{AccessMode, DataDisk, Disk, VolumeMode};
@@ -46,7 +46,7 @@ pub use maintenance::{Maintenance, Migration};
 pub use network::{Binding, Cni, Endpoint, EndpointType, GuestNetwork, MachineNetwork, Mtu};
 pub use node::{KeyRef, Kubelet, NodeConfig, NodeFile, Proxy, RegistryMirror};
 pub use rollout::Rollout;
-use schema::{is_default, without_default_replicas};
+use schema::{is_default, or_recreate, without_default_replicas};
 pub use secondary_network::{Addressing, Route, SecondaryNetwork, Vip};
 pub use security::{GroupBinding, KubeletCertificates, Security};
 pub use volumes::{GuestStorageClass, Volumes};
@@ -81,8 +81,8 @@ pub use volumes::{GuestStorageClass, Volumes};
         .message("without the class's image, all machines would be replaced: set spec.image in the edit \
              that removes classRef"),
     validation = crate::updates::fixed_by_first_machine("controlPlane.endpoint",
-        "endpoint type, port, gateway and vip are immutable once the guest has a machine, because \
-         kubeconfigs depend on them: change host, or create a new cluster"),
+        &or_recreate("endpoint type, port, gateway and vip are immutable once the guest has a machine, \
+         because kubeconfigs depend on them: change host, or create a new cluster")),
     validation = crate::updates::fixed_by_first_machine("network",
         "podCIDR, serviceCIDR and overlayPort are immutable once the guest has a machine, because \
          certificates and Nodes depend on them: create a new cluster"),
@@ -92,8 +92,6 @@ pub use volumes::{GuestStorageClass, Volumes};
 )]
 #[x_kube(validation = Rule::new("self.workers.all(w, self.workers.exists_one(o, o.name == w.name))")
     .message("worker pool names must be unique"))]
-#[x_kube(validation = Rule::new("self.topology != 'Converged' || self.workers.size() == 0")
-    .message("topology Converged cannot have worker pools: remove workers, or set topology: Dedicated"))]
 #[x_kube(validation = Rule::new("self.profile != 'Lab' || !has(self.controlPlane.replicas) || self.controlPlane.replicas == 1")
     .message("profile Lab allows only one control-plane machine: set controlPlane.replicas: 1, or \
          profile: Production"))]
@@ -101,6 +99,7 @@ pub use volumes::{GuestStorageClass, Volumes};
 #[x_kube(validation = security::same_issuer())]
 #[x_kube(validation = security::same_encryption())]
 #[x_kube(validation = security::has_groups_claim())]
+#[x_kube(validation = security::has_audit_policy())]
 #[serde(rename_all = "camelCase", remote = "Self")]
 #[schemars(!remote, rename = "GuestClusterSpec")]
 #[schemars(transform = crate::rules::machine_counts, transform = crate::rules::common_node_size)]
@@ -166,11 +165,11 @@ pub struct GuestClusterSpec {
     #[schemars(transform = crate::rules::time)]
     pub rollout_after: Option<Time>,
 
-    /// Where workloads run. `Dedicated`: on worker machines. `Converged`: on the control-plane
+    /// Where workloads run. `Dedicated`: on worker machines. `Converged`: also on the control-plane
     /// machines, with resources reserved for the API server and etcd. Immutable.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self == oldSelf")
-        .message("topology is immutable: create a new cluster"))]
+        .message(&*or_recreate("topology is immutable: create a new cluster")))]
     pub topology: Topology,
 
     /// Availability profile. `Production`: each control-plane machine runs on a different host.

@@ -167,6 +167,7 @@ const ROLLOUT: &[&str] = &[
     "classRef",
     "controlPlane.apiServer",
     "controlPlane.audit",
+    "controlPlane.auditWebhook",
     "controlPlane.certificateValidityPeriod",
     "controlPlane.controllerManager",
     "controlPlane.endpoint.certSANs",
@@ -252,3 +253,14 @@ pub fn hint(path: &str) -> &'static str {
         ""
     }
 }
+
+/// Immutable fields that a backup's data depends on.
+pub const FIXED_BY_DATA: [&str; 3] = [
+    "network.podCIDR",
+    "network.serviceCIDR",
+    "network.dnsDomain",
+];
+
+/// Completes the refusal of an edit that a guest can get when it is recreated from a backup.
+pub const RECREATE: &str =
+    "To keep the guest's data, see \"Change an immutable field\" in docs/disaster-recovery.md";

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use guestcluster_api::spec::AuditWebhook;
 use guestcluster_pki::EncryptionKey;
 use serde_json::{Map, Value, json};
 
@@ -12,6 +13,8 @@ pub const JWKS_PATH: &str = "/openid/v1/jwks";
 
 // kubeadm already mounts the PKI directory into the API server.
 const AUDIT_POLICY: &str = "/etc/kubernetes/pki/audit-policy.json";
+const AUDIT_WEBHOOK: &str = "/etc/kubernetes/pki/audit-webhook.json";
+const AUDIT_WEBHOOK_CA: &str = "/etc/kubernetes/pki/audit-webhook-ca.crt";
 const OIDC_CA: &str = "/etc/kubernetes/pki/oidc-ca.crt";
 const ENCRYPTION_CONFIG: &str = "/etc/kubernetes/pki/encryption-config.json";
 const AUDIT_LOGS: &str = "/var/log/kubernetes/audit";
@@ -22,6 +25,8 @@ const AUDIT_LOGS: &str = "/var/log/kubernetes/audit";
 pub struct ApiServerOptions {
     /// Fields of an audit Policy.
     pub audit_policy: Option<Map<String, Value>>,
+    /// The receiver of audit events, with its URL expanded.
+    pub audit_webhook: Option<AuditWebhook>,
     /// The `oidc-*` flags, except the CA file.
     pub oidc_args: BTreeMap<String, String>,
     /// PEM certificates of the OIDC provider's CA.
@@ -54,6 +59,12 @@ impl ApiServerOptions {
             set("audit-log-maxsize", "100");
             set("audit-log-maxbackup", "5");
         }
+        if self.audit_webhook.is_some() {
+            // In the default mode, `batch`, no request waits for the receiver.
+            set("audit-webhook-config-file", AUDIT_WEBHOOK);
+            // Open connections write until the machine stops, which would lose the default's 30 s.
+            set("audit-webhook-batch-max-wait", "250ms");
+        }
         if self.oidc_ca.is_some() {
             set("oidc-ca-file", OIDC_CA);
         }
@@ -83,14 +94,20 @@ impl ApiServerOptions {
 
     /// Returns kubeadm's `apiServer.extraVolumes`, if any are needed.
     pub fn volumes(&self) -> Option<Value> {
-        self.policy().map(|_| {
-            json!([{
+        let logs = self.policy().map(|_| {
+            json!({
                 "name": "audit-logs",
                 "hostPath": AUDIT_LOGS,
                 "mountPath": AUDIT_LOGS,
                 "pathType": "DirectoryOrCreate",
-            }])
-        })
+            })
+        });
+        let token = self.audit_webhook.iter().flat_map(|own| &own.token_file);
+        let token = token.map(|path| {
+            json!({ "name": "audit-token", "hostPath": path, "mountPath": path, "pathType": "File", "readOnly": true })
+        });
+        let volumes: Vec<_> = logs.into_iter().chain(token).collect();
+        (!volumes.is_empty()).then(|| volumes.into())
     }
 
     /// Returns the files that the flags refer to.
@@ -102,6 +119,7 @@ impl ApiServerOptions {
             policy["kind"] = json!("Policy");
             files.push(NodeFile::new(AUDIT_POLICY, "0644", policy.to_string()));
         }
+        files.extend(self.audit_webhook.iter().flat_map(webhook_files));
         if let Some(ca) = &self.oidc_ca {
             files.push(NodeFile::new(OIDC_CA, "0644", ca.as_str()));
         }
@@ -124,4 +142,26 @@ impl ApiServerOptions {
         }
         files
     }
+}
+
+fn webhook_files(webhook: &AuditWebhook) -> Vec<NodeFile> {
+    let mut files = Vec::new();
+    let (mut cluster, mut user) = (json!({ "server": webhook.url }), json!({}));
+    if let Some(ca) = &webhook.ca {
+        cluster["certificate-authority"] = json!(AUDIT_WEBHOOK_CA);
+        files.push(NodeFile::new(AUDIT_WEBHOOK_CA, "0644", ca.as_str()));
+    }
+    if let Some(path) = &webhook.token_file {
+        user["tokenFile"] = json!(path);
+    }
+    let kubeconfig = json!({
+        "apiVersion": "v1",
+        "kind": "Config",
+        "clusters": [{ "name": "audit", "cluster": cluster }],
+        "users": [{ "name": "audit", "user": user }],
+        "contexts": [{ "name": "audit", "context": { "cluster": "audit", "user": "audit" } }],
+        "current-context": "audit",
+    });
+    files.push(NodeFile::new(AUDIT_WEBHOOK, "0600", kubeconfig.to_string()));
+    files
 }

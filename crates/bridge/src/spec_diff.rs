@@ -38,7 +38,7 @@ pub fn is_translated(path: &str) -> bool {
             | ["workers", _, "node"]
             | [
                 "controlPlane",
-                "node" | "apiServer" | "audit" | "oidc" | "encryptionAtRest"
+                "node" | "apiServer" | "audit" | "auditWebhook" | "oidc" | "encryptionAtRest"
             ]
     )
 }

@@ -103,10 +103,8 @@ fn every_field_is_exported_or_listed() {
     for (path, other) in &others {
         let mut changed = full();
         // Keep dependent fields valid.
-        match *path {
-            "/topology" => changed["workers"] = json!([]),
-            "/profile" => changed["controlPlane"]["replicas"] = json!(1),
-            _ => {}
+        if *path == "/profile" {
+            changed["controlPlane"]["replicas"] = json!(1);
         }
         let before = changed.clone();
         let place = changed.pointer_mut(path);

@@ -109,6 +109,7 @@ pub fn customized() -> Value {
             "endpoint": { "vip": { "network": "app", "address": "192.0.2.5", "routerID": 7 } },
             "machine": { "etcdDisk": { "volumeMode": "Filesystem" } },
             "audit": { "policy": { "omitStages": ["Panic"], "rules": [{ "level": "Metadata", "omitStages": ["Panic"] }] } },
+            "auditWebhook": { "url": "https://audit.example/{name}", "ca": CA, "tokenFile": "/etc/cp/secret" },
             "oidc": {
                 "issuerURL": "https://id.example", "clientID": "prod", "ca": CA,
                 "usernameClaim": "email", "usernamePrefix": "-", "groupsClaim": "groups", "groupsPrefix": "id:",

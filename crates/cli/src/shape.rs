@@ -180,7 +180,7 @@ impl Shape {
         let pools = workers
             .iter()
             .filter_map(|pool| Some(format!("workers[{}]", pool["name"].as_str()?)));
-        for pool in pools.chain(workers.is_empty().then(|| "controlPlane".to_owned())) {
+        for pool in pools.chain(self.is_converged().then(|| "controlPlane".to_owned())) {
             fields.push((format!("{pool}.machine.cpu"), self.cpu.is_some()));
             fields.push((format!("{pool}.machine.memory"), self.memory.is_some()));
         }

@@ -1,7 +1,7 @@
 //! Spec parsing, defaults and validation errors.
 
 use guestcluster_api::labels::Role;
-use guestcluster_api::spec::{Device, DeviceKind, Profile, Rollout, Taint, Topology};
+use guestcluster_api::spec::{Device, DeviceKind, Profile, Rollout, Taint};
 use guestcluster_capacity::Quantity;
 use guestcluster_planner::Desired;
 use guestcluster_planner::desired::Settings;
@@ -59,10 +59,6 @@ fn gpus(count: i32) -> Device {
         spec.workers[0].taints.push(taint);
     }),
     "spec.workers[general].taints: taint key `a b` is not a qualified name such as example.com/pool"
-)]
-#[case::converged_with_workers(
-    cluster("a").workers("general", 1).with(|spec| spec.topology = Topology::Converged),
-    "spec.workers: topology Converged has no worker pools: remove them"
 )]
 #[case::lab_with_three_replicas(
     cluster("a").control_plane(3).with(|spec| spec.profile = Profile::Lab),

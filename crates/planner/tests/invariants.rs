@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use guestcluster_api::labels;
 use guestcluster_api::labels::Role;
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_api::spec::RotationStep;
+use guestcluster_api::spec::{RotationStep, Topology};
 use guestcluster_planner::observed::Progress;
 use guestcluster_testkit::build::ClusterBuilder;
 use guestcluster_testkit::{Fault, RestoreKind, pairs};
@@ -273,7 +273,9 @@ proptest! {
     fn converges_once_faults_stop(
         seed: u64, size in size(), steps in history(),
     ) {
-        ends_ready(after(&steps, World::new(seed, sized(size).build())))?;
+        let topology = if seed.is_multiple_of(2) { Topology::Dedicated } else { Topology::Converged };
+        let guest = sized(size).with(|spec| spec.topology = topology);
+        ends_ready(after(&steps, World::new(seed, guest.build())))?;
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 mod bad_flags;
 mod certificates;
+mod converged_pool;
 pub(crate) mod drain;
 mod endpoint;
 mod faults;
@@ -56,6 +57,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(certificates::renew_certificates, long),
         scenario!(endpoint::change_endpoint, long),
         scenario!(topology::converged_and_lab, long),
+        scenario!(converged_pool::converged_guest_grows, faults, long),
         scenario!(turns::standby_waits_for_the_operator, long),
         scenario!(upgrade::upgrade_minor, upgrades),
         scenario!(upgrade::template_rollout),

@@ -2,6 +2,7 @@
 //! in the guest or on its VMI. NTP and the devices of data disks need a real VM: see the group `kubevirt`.
 
 mod api_server;
+mod audit_webhook;
 mod machine;
 mod node;
 pub(crate) mod services;
@@ -29,6 +30,8 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(api_server::oidc_and_audit, faults),
         scenario!(api_server::encryption_at_rest, faults),
         scenario!(rollout_after, faults),
+        // It has its own guest.
+        scenario!(audit_webhook::audit_events_outlive_machines, faults),
     ]
 }
 

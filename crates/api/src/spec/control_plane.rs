@@ -6,16 +6,17 @@ use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
-use super::schema::{PEM_CERTIFICATE, is_default};
+use super::schema::{PEM_CERTIFICATE, URL_TEMPLATE, is_default, or_recreate};
 use super::{Endpoint, Machine, NodeConfig, Placement};
 use crate::reserved_args;
 
 /// The machines that run the guest's API servers and etcd.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[x_kube(validation = Rule::new("(has(self.encryptionAtRest) && self.encryptionAtRest) == (has(oldSelf.encryptionAtRest) && oldSelf.encryptionAtRest)")
-    .message("encryptionAtRest is immutable, because API servers without the key could not read Secrets during the rollout: create a new cluster"))]
+    .message(&*or_recreate("encryptionAtRest is immutable, because API servers without the key could not read Secrets during the rollout: create a new cluster")))]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = conflict("has(self.audit)", "audit", "audit-policy-file"))]
+#[x_kube(validation = conflict("has(self.auditWebhook)", "auditWebhook", "audit-webhook-config-file"))]
 #[x_kube(validation = conflict("has(self.oidc)", "oidc", "authentication-config"))]
 #[x_kube(validation = conflict("has(self.encryptionAtRest) && self.encryptionAtRest", "encryptionAtRest", "encryption-provider-config"))]
 pub struct ControlPlane {
@@ -58,6 +59,11 @@ pub struct ControlPlane {
     /// Audit logging to `/var/log/kubernetes/audit/audit.log` on each control-plane machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub audit: Option<Audit>,
+
+    /// A receiver that gets the audit events too, because a machine's log is deleted with it. Needs
+    /// `audit` or `security.hardened`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub audit_webhook: Option<AuditWebhook>,
 
     /// Authentication with OpenID Connect tokens.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -106,6 +112,7 @@ impl Default for ControlPlane {
             endpoint: Endpoint::default(),
             certificate_validity_period: a_year(),
             audit: None,
+            audit_webhook: None,
             oidc: None,
             encryption_at_rest: false,
             api_server: Component::default(),
@@ -133,6 +140,28 @@ pub struct Audit {
     /// An `audit.k8s.io/v1` Policy. `apiVersion` and `kind` may be omitted.
     #[schemars(schema_with = "audit_policy")]
     pub policy: serde_json::Map<String, serde_json::Value>,
+}
+
+/// A receiver of audit events.
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct AuditWebhook {
+    /// HTTPS URL that the events are posted to. They do not name their cluster, so `{namespace}` and
+    /// `{name}` stand for the GuestCluster's.
+    #[schemars(length(max = 1000))]
+    #[x_kube(validation = Rule::new(URL_TEMPLATE)
+        .message("url must be an HTTPS URL without credentials, a query or a trailing slash, such as \
+                  https://audit.example.com/{namespace}/{name}"))]
+    pub url: String,
+    /// PEM certificates of the receiver's CA. Default: the machine's trust store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 65536), pattern(PEM_CERTIFICATE))]
+    pub ca: Option<String>,
+    /// Path of the entry of `controlPlane.node.files` that holds a bearer token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024), pattern("^(/[-A-Za-z0-9_][-A-Za-z0-9._]*)+$"))]
+    pub token_file: Option<String>,
 }
 
 /// Rejects an API server flag while `field` is in use.

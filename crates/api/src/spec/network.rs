@@ -6,14 +6,17 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::schema::or_recreate;
 use super::secondary_network::{NIC_NAME, Vip};
 
 use super::Isolation;
 
 /// CIDRs, DNS domain, VM network binding, isolation and MTU.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
-#[x_kube(validation = Rule::new("self.dnsDomain == oldSelf.dnsDomain && self.machine == oldSelf.machine")
-    .message("dnsDomain and machine are immutable, because certificates and Nodes depend on them: create a new cluster"))]
+#[x_kube(validation = Rule::new("self.dnsDomain == oldSelf.dnsDomain")
+    .message("dnsDomain is immutable, because certificates and Nodes depend on it: create a new cluster"))]
+#[x_kube(validation = Rule::new("self.machine == oldSelf.machine")
+    .message(&*or_recreate("machine is immutable, because certificates and Nodes depend on it: create a new cluster")))]
 #[x_kube(validation = Rule::new("!isCIDR(self.podCIDR) || !isCIDR(self.serviceCIDR) || (!cidr(self.podCIDR).containsIP(cidr(self.serviceCIDR).ip()) && !cidr(self.serviceCIDR).containsIP(cidr(self.podCIDR).ip()))")
     .message("podCIDR and serviceCIDR overlap: use disjoint CIDRs, such as 10.200.0.0/16 and 10.201.0.0/16"))]
 #[x_kube(validation = Rule::new("self.machine.binding != 'Masquerade' || [self.podCIDR, self.serviceCIDR].all(r, !isCIDR(r) || !cidr(r).containsIP('10.0.2.2'))")
@@ -168,7 +171,7 @@ pub enum Binding {
     .message("loadBalancerClass and sourceRanges apply only to endpoint type LoadBalancer: remove them \
          or change the type"))]
 #[x_kube(validation = Rule::new("has(self.loadBalancerClass) ? (has(oldSelf.loadBalancerClass) && self.loadBalancerClass == oldSelf.loadBalancerClass) : !has(oldSelf.loadBalancerClass)")
-    .message("loadBalancerClass is immutable, as it is on a Service: create a new cluster"))]
+    .message(&*or_recreate("loadBalancerClass is immutable, as it is on a Service: create a new cluster")))]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("(self.type == 'VIP') == has(self.vip)")
     .message("endpoint type VIP and vip go together: set both or neither"))]

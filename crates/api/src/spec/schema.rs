@@ -6,6 +6,12 @@ use serde::{Deserialize, Deserializer, de};
 
 pub(super) const PEM_CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----";
 pub(crate) const OBJECT_NAME: &str = "^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$";
+/// An HTTPS URL in which `{namespace}` and `{name}` stand for the GuestCluster's.
+pub(super) const URL_TEMPLATE: &str = "self.matches('^https://([-a-z0-9.]|[{]name(space)?[}])+(:[0-9]{1,5})?(/([-A-Za-z0-9._~]|[{]name(space)?[}])+)*$')";
+
+pub(super) fn or_recreate(refusal: &str) -> String {
+    format!("{refusal}. {}", crate::updates::RECREATE)
+}
 
 /// Template hashes cover the serialized spec, so a new field must be omitted at its default.
 pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -5,7 +5,7 @@ use kube::core::Rule;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::schema::is_default;
+use super::schema::{URL_TEMPLATE, is_default, or_recreate};
 
 /// Policy, identity and hardening inside the guest.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub struct Security {
     /// the GuestCluster's. The ConfigMap `<cluster>-issuer` has the documents to serve there. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
-    #[x_kube(validation = Rule::new("self.matches('^https://([-a-z0-9.]|[{]name(space)?[}])+(:[0-9]{1,5})?(/([-A-Za-z0-9._~]|[{]name(space)?[}])+)*$')")
+    #[x_kube(validation = Rule::new(URL_TEMPLATE)
         .message("serviceAccountIssuer must be an HTTPS URL without a query or a trailing slash, such as \
                   https://oidc.example.com/{namespace}/{name}"))]
     pub service_account_issuer: Option<String>,
@@ -84,10 +84,10 @@ pub(super) fn same_issuer() -> Rule {
         let field = format!("{spec}.security.serviceAccountIssuer");
         format!("has({spec}.security) && has({field}) ? {field} : ''")
     };
-    unchanged(issuer).message(
+    unchanged(issuer).message(&*or_recreate(
         "security.serviceAccountIssuer is immutable, because a change would end every token: create a new \
          cluster. If a class had set it, add classRef again, and set it in the edit that removes classRef",
-    )
+    ))
 }
 
 pub(super) fn same_encryption() -> Rule {
@@ -97,10 +97,10 @@ pub(super) fn same_encryption() -> Rule {
              (has({spec}.security) && has({spec}.security.hardened) && {spec}.security.hardened)"
         )
     };
-    unchanged(implied).message(
+    unchanged(implied).message(&*or_recreate(
         "security.hardened includes encryption at rest, which is immutable: keep its value, or create a new \
          cluster. The plugin's create leaves it out with --no-hardening. If a class had set it, add classRef again, and set it in the edit that removes classRef",
-    )
+    ))
 }
 
 pub(super) fn has_groups_claim() -> Rule {
@@ -109,4 +109,13 @@ pub(super) fn has_groups_claim() -> Rule {
          size(self.security.groupBindings) == 0 || !has(self.controlPlane.oidc) || has(self.controlPlane.oidc.groupsClaim)",
     )
     .message("security.groupBindings needs the users' groups: set controlPlane.oidc.groupsClaim")
+}
+
+/// Without a policy, the API server starts but sends nothing.
+pub(super) fn has_audit_policy() -> Rule {
+    Rule::new(
+        "has(self.classRef) || !has(self.controlPlane.auditWebhook) || has(self.controlPlane.audit) || \
+         (has(self.security) && has(self.security.hardened) && self.security.hardened)",
+    )
+    .message("controlPlane.auditWebhook needs an audit policy: set controlPlane.audit")
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use guestcluster_api::labels::Role;
 use guestcluster_api::spec::{KeyRef, Topology};
 use guestcluster_bootstrap::{
     NodeFile, Options, PATCHES, PROXY_ENV, PlainFile, SSH_USER, Size, converged_files, kernel_files,
@@ -72,7 +73,9 @@ impl Node {
     pub(super) fn new(desired: &Desired, pool: &Pool) -> Self {
         let mut options =
             render::bootstrap_options(desired, pool, desired.endpoint().host.as_deref());
-        let converged = (desired.topology == Topology::Converged).then(|| pool.size());
+        let is_converged =
+            desired.topology == Topology::Converged && pool.role == Role::ControlPlane;
+        let converged = is_converged.then(|| pool.size());
         options.kubelet.reserve_for = options.kubelet.reserve_for.or(converged);
         let mut node = Self {
             options,

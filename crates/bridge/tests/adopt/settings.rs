@@ -96,3 +96,16 @@ fn an_exported_encrypted_guest_keeps_the_key_from_its_labelled_secret() {
         plane["apiServer"]["extraArgs"]["encryption-provider-config"]
     );
 }
+
+#[test]
+fn an_untainted_control_plane_with_workers_is_adopted() {
+    let mut observed = healthy_cluster();
+    let pools = accepted(&observed)["workers"].take();
+    for phase in ["initConfiguration", "joinConfiguration"] {
+        config(&mut observed)[phase]["nodeRegistration"]["taints"] = json!([]);
+    }
+    let spec = accepted(&observed);
+    assert_eq!(spec["topology"], "Converged");
+    assert!(pools[0].is_object());
+    assert_eq!(spec["workers"], pools);
+}

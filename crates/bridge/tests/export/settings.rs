@@ -174,3 +174,36 @@ fn lists_a_switch_that_is_off_only_if_its_default_is_on() {
         assert_eq!(notes.contains(field), is_listed, "{field}: {notes}");
     }
 }
+
+#[test]
+fn audit_webhook_is_exported_with_its_token_mounted() {
+    let mut export = export(&customized());
+    let api_server = &control_plane(&mut export)["clusterConfiguration"]["apiServer"];
+    assert_eq!(api_server["extraVolumes"][1]["mountPath"], "/etc/cp/secret");
+    let read = read_back(&export).control_plane;
+    let content = |path: &str| {
+        let file = read.node.files.iter().find(|file| file.path == path);
+        file.unwrap().content.clone().unwrap()
+    };
+    let config: Value = content(&read.api_server.extra_args["audit-webhook-config-file"])
+        .parse()
+        .unwrap();
+    let receiver = &config["clusters"][0]["cluster"];
+    assert_eq!(receiver["server"], "https://audit.example/prod");
+    assert!(content(receiver["certificate-authority"].as_str().unwrap()).contains("CERTIFICATE"));
+    assert_eq!(config["users"][0]["user"]["tokenFile"], "/etc/cp/secret");
+}
+
+#[test]
+fn pools_of_a_converged_guest_are_ordinary_workers() {
+    let [converged, dedicated] = ["Converged", "Dedicated"].map(|topology| {
+        let mut spec = full();
+        spec["topology"] = json!(topology);
+        let mut objects = export(&spec).objects.into_iter();
+        objects
+            .find(|item| item["kind"] == "KubeadmConfigTemplate")
+            .unwrap()["spec"]
+            .take()
+    });
+    assert_eq!(converged, dedicated);
+}

@@ -18,7 +18,8 @@ const QUANTITIES: [&[&str]; 7] = [
 ];
 
 /// Text whose final newline depends on the YAML scalar style.
-const TRIMMED: [&[&str]; 3] = [
+const TRIMMED: [&[&str]; 4] = [
+    &["auditWebhook", "ca"],
     &["node", "sshAuthorizedKeys", "*"],
     &["node", "trustedCAs", "*"],
     &["oidc", "ca"],

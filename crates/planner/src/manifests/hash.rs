@@ -146,6 +146,7 @@ fn add_control_plane_options(desired: &Desired, hashed: &mut Value) {
     for (key, value) in [
         ("imageRepository", json!(desired.image_repository)),
         ("audit", json!(control_plane.audit)),
+        ("auditWebhook", json!(control_plane.audit_webhook)),
         ("oidc", json!(control_plane.oidc)),
         ("hardened", json!(desired.security.hardened.then_some(true))),
         (

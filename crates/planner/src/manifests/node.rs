@@ -141,6 +141,10 @@ fn api_server(desired: &Desired) -> ApiServerOptions {
     let oidc = control_plane.oidc.as_ref();
     ApiServerOptions {
         audit_policy: control_plane.audit.clone().map(|audit| audit.policy),
+        audit_webhook: control_plane.audit_webhook.clone().map(|mut webhook| {
+            webhook.url = desired.expand_url(&webhook.url);
+            webhook
+        }),
         oidc_args: oidc.cloned().map(oidc_args).unwrap_or_default(),
         oidc_ca: oidc.and_then(|oidc| oidc.ca.clone()),
         encryption_at_rest: control_plane.encryption_at_rest,

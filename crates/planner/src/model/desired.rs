@@ -360,11 +360,13 @@ impl Desired {
     /// Returns the URL of the guest's own service account issuer.
     pub fn issuer(&self) -> Option<String> {
         let template = self.security.service_account_issuer.as_ref()?;
-        Some(
-            template
-                .replace("{namespace}", &self.identity.namespace)
-                .replace("{name}", &self.identity.name),
-        )
+        Some(self.expand_url(template))
+    }
+
+    pub(crate) fn expand_url(&self, template: &str) -> String {
+        template
+            .replace("{namespace}", &self.identity.namespace)
+            .replace("{name}", &self.identity.name)
     }
 
     /// Returns the endpoint settings.

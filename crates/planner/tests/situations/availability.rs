@@ -2,6 +2,7 @@
 
 #![cfg(test)]
 
+mod converged;
 mod interplay;
 
 use guestcluster_api::host_maintenance::CapacityPolicy;

@@ -29,6 +29,7 @@ fn pool(key: &str, value: &Value) -> Value {
 #[case(pool("machine", &json!({ "dedicatedCPU": false })), [false, true])]
 #[case(json!({ "imageRepository": "example.com" }), [true, false])]
 #[case(json!({ "controlPlane": { "audit": { "policy": {} } } }), [true, false])]
+#[case(json!({ "controlPlane": { "auditWebhook": { "url": "https://a" } } }), [true, false])]
 #[case(json!({ "controlPlane": { "oidc": { "issuerURL": "https://a", "clientID": "b" } } }), [true, false])]
 fn a_setting_rolls_the_pools_that_it_changes(#[case] patch: Value, #[case] rolls: [bool; 2]) {
     let mut spec = pool("machine", &json!({}));
@@ -80,6 +81,11 @@ fn replicas_default_by_profile() {
 #[case(
     json!({ "controlPlane": { "encryptionAtRest": true, "apiServer": { "extraArgs": { "encryption-provider-config": "/a" } } } }),
     "conflicts with spec.controlPlane.encryptionAtRest"
+)]
+#[case(json!({ "controlPlane": { "auditWebhook": { "url": "https://a", "ca": "ca.crt" } } }), "auditWebhook.ca")]
+#[case(
+    json!({ "node": { "files": [{ "path": "/a" }] }, "controlPlane": { "auditWebhook": { "url": "https://a", "tokenFile": "/a" } } }),
+    "add /a to spec.controlPlane.node.files"
 )]
 fn an_invalid_setting_is_named(#[case] patch: Value, #[case] message: &str) {
     let errors = Desired::parse(&guest(&patch), &Settings::default()).unwrap_err();
@@ -209,5 +215,19 @@ fn a_missing_file_holds_up_only_its_pool() {
     assert_has(
         &condition(&status, "Ready"),
         "pool general: Secret a has no key b",
+    );
+}
+
+#[test]
+fn each_guest_of_a_class_has_its_own_audit_url() {
+    let webhook = json!({ "url": "https://a.example/{namespace}/{name}" });
+    let template =
+        json!({ "security": { "hardened": true }, "controlPlane": { "auditWebhook": webhook } });
+    let guest = super::classes::Site::new(&json!({ "template": template })).create("g");
+    let desired = Desired::parse(&guest, &Settings::default()).unwrap();
+    let options = render::bootstrap_options(&desired, &desired.pools[0], None);
+    assert_eq!(
+        options.api_server.audit_webhook.unwrap().url,
+        "https://a.example/tenant-a/g"
     );
 }

@@ -51,6 +51,7 @@ values:
   operator: [Exists, Equal]
   effect: [NoSchedule, NoExecute]
   path: [/a, /b]
+  tokenFile: [/a, /b]
   permissions: ["0400", "0755"]
   sshAuthorizedKeys[]: [ssh-rsa AAAAa, ssh-rsa AAAAb]
   audit.policy: [{rules: [{level: Metadata}]}, {rules: [{level: Request}]}]
@@ -71,7 +72,9 @@ values:
 
 # What a field needs next to it, as a merge patch of its parent.
 siblings:
-  topology: {workers: []}
+  auditWebhook:
+    audit: {policy: {rules: [{level: Metadata}]}}
+    node: {files: [{path: /a, content: a}, {path: /b, content: b}]}
   maintenance:
     network: {machine: {binding: Masquerade}}
     controlPlane: {machine: {rootDisk: {accessMode: ReadWriteMany}}}

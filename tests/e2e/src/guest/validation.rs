@@ -140,11 +140,6 @@ fn invalid_specs() -> Vec<Case> {
             "workers have no etcd",
         ),
         case(
-            "workers with Converged topology",
-            json!({ "topology": "Converged" }),
-            "remove workers, or set topology: Dedicated",
-        ),
-        case(
             "lab with three control-plane machines",
             json!({ "profile": "Lab", "controlPlane": { "replicas": 3 } }),
             "set controlPlane.replicas: 1",

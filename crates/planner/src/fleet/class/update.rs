@@ -2,7 +2,7 @@
 
 use guestcluster_api::class::AppliedClass;
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_api::updates::{CORRECTABLE, hint, immutable_values};
+use guestcluster_api::updates::{CORRECTABLE, FIXED_BY_DATA, RECREATE, hint, immutable_values};
 use guestcluster_api::{GuestCluster, GuestClusterSpec, GuestClusterStatus, Reason};
 use kube::ResourceExt;
 
@@ -21,10 +21,13 @@ pub(super) fn check_update(cluster: &GuestCluster, spec: &GuestClusterSpec) -> C
     let [old, new] = [&before, spec].map(|spec| immutable_values(spec, &namespace));
     for ((path, old), new) in old.iter().zip(new.values()) {
         if old != new && !(CORRECTABLE.contains(path) && status.awaits_first_machine()) {
-            let message = format!(
+            let mut message = format!(
                 "spec.{path} is immutable, but would change from {old} to {new}{}",
                 hint(path)
             );
+            if !FIXED_BY_DATA.contains(path) {
+                message = format!("{message}. {RECREATE}");
+            }
             return Err((Reason::ClassViolation, message));
         }
     }

@@ -5,9 +5,7 @@ use std::net::IpAddr;
 
 use guestcluster_api::limits::MAX_WORKERS;
 use guestcluster_api::reserved_args::{API_SERVER, CONTROLLER_MANAGER, ETCD, KUBELET, SCHEDULER};
-use guestcluster_api::spec::{
-    ControlPlane, Endpoint, Kubelet, Machine, NodeConfig, Profile, Topology,
-};
+use guestcluster_api::spec::{ControlPlane, Endpoint, Kubelet, Machine, NodeConfig, Profile};
 use guestcluster_api::{GuestCluster, GuestClusterSpec, labels};
 use guestcluster_bootstrap::{is_domain, node_label, validate_arg};
 use guestcluster_capacity::Quantity;
@@ -33,6 +31,7 @@ fn check(spec: &GuestClusterSpec, errors: &mut Vec<String>) {
     check_topology(spec, errors);
     check_arguments(control_plane, errors);
     check_api_server(spec, errors);
+    check_audit_webhook(control_plane, errors);
     check_node("spec", &spec.node, errors);
     check_node("spec.controlPlane", &control_plane.node, errors);
     check_metadata("spec.controlPlane", &control_plane.machine, errors);
@@ -81,6 +80,25 @@ fn check_api_server(spec: &GuestClusterSpec, errors: &mut Vec<String>) {
         .map(Certificate::from_pem_bundle)
     {
         errors.push(format!("spec.controlPlane.oidc.ca: {error}"));
+    }
+}
+
+/// The API server does not start with a bad CA, or without its token.
+fn check_audit_webhook(control_plane: &ControlPlane, errors: &mut Vec<String>) {
+    let Some(webhook) = &control_plane.audit_webhook else {
+        return;
+    };
+    if let Some(Err(error)) = webhook.ca.as_deref().map(Certificate::from_pem_bundle) {
+        errors.push(format!("spec.controlPlane.auditWebhook.ca: {error}"));
+    }
+    // `spec.node.files` would put the token on the workers too.
+    let mut files = control_plane.node.files.iter();
+    if let Some(path) = &webhook.token_file
+        && !files.any(|file| file.path == *path)
+    {
+        errors.push(format!(
+            "spec.controlPlane.auditWebhook.tokenFile: add {path} to spec.controlPlane.node.files"
+        ));
     }
 }
 
@@ -231,10 +249,6 @@ fn check_topology(spec: &GuestClusterSpec, errors: &mut Vec<String>) {
     reject(
         spec.profile == Profile::Lab && replicas != 1,
         "spec.controlPlane.replicas: must be 1 for profile Lab",
-    );
-    reject(
-        spec.topology == Topology::Converged && !spec.workers.is_empty(),
-        "spec.workers: topology Converged has no worker pools: remove them",
     );
     for pool in &spec.workers {
         let names = pool.devices.iter().map(|device| &device.device_name);
