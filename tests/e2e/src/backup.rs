@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use crate::cluster::Cluster;
 use crate::env::TestEnv;
 use crate::scenario;
+use crate::services::volumes::restore::recreate;
 use crate::suite::Scenario;
 
 /// Namespace and name of the shared guest.
@@ -34,6 +35,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(restore::restore_from_restarted_member, faults),
         scenario!(interplay::empty_guest_keeps_old_backups, faults),
         scenario!(delete_shared_guest),
+        scenario!(recreate::recreate_with_immutable_changes, faults),
     ]
 }
 

@@ -7,7 +7,7 @@ use anyhow::{Context as _, ensure};
 use guestcluster_api::backup::IDENTITY_KEY;
 use guestcluster_api::labels;
 use guestcluster_api::restore::RestoreRequest;
-use guestcluster_api::updates::immutable_values;
+use guestcluster_api::updates::{FIXED_BY_DATA, immutable_values};
 use guestcluster_api::{GuestCluster, GuestClusterClass, GuestClusterSpec};
 use guestcluster_backup::Keys;
 use guestcluster_backup::archive::{Header, read_header};
@@ -52,6 +52,8 @@ impl Command<'_> {
         warn(&cost::text(&self.client, None, &proposal).await);
         if let Some(class) = self.class(&manifest["spec"]).await {
             check_class(&saved_cluster(&header)?.spec, &manifest, &class)?;
+        } else if manifest["spec"]["classRef"].is_null() {
+            check_patch(&saved_cluster(&header)?.spec, &manifest)?;
         }
         let warning = format!("{}\n{}", source.summary, self.warning(&manifest).await);
         if self.confirm(&warning, &manifest)? {
@@ -69,7 +71,8 @@ impl Command<'_> {
         let template = self.class(spec).await.map(|own| json!(own.spec.template));
         format!(
             "The guest is recreated on new machines. Data on its old disks and volumes is not \
-             restored.\nThe guest gets a new kubeconfig, so fetch it again afterwards.\n\
+             restored.\nVolumes that were retained keep their data.\n\
+             The guest gets a new kubeconfig, so fetch it again afterwards.\n\
              The original must not be running anywhere: both would accept the same \
              credentials and run the same jobs.\n{}",
             access::of_recreation(spec, template.as_ref())
@@ -148,7 +151,29 @@ impl Command<'_> {
     }
 }
 
-/// The restore would find this only once the guest exists, when the fields are immutable.
+/// Lists the values that the backup needs and `spec` lacks. The restore would find them only once the
+/// guest exists, when the fields are immutable.
+fn unmet(saved: &GuestClusterSpec, spec: &GuestClusterSpec) -> Vec<String> {
+    let [old, new] = [saved, spec].map(|spec| immutable_values(spec, ""));
+    let encryption = saved
+        .encrypts_at_rest()
+        .then_some("controlPlane.encryptionAtRest");
+    let paths = FIXED_BY_DATA.into_iter().chain(encryption);
+    paths
+        .filter(|path| old[path] != new[path])
+        .map(|path| format!("spec.{path}: {}", old[path]))
+        .collect()
+}
+
+pub(super) fn check_patch(saved: &GuestClusterSpec, manifest: &Value) -> anyhow::Result<()> {
+    let needed = unmet(saved, &serde_json::from_value(manifest["spec"].clone())?).join(", ");
+    ensure!(
+        needed.is_empty(),
+        "the backup needs {needed}: correct --patch. Nothing was created"
+    );
+    Ok(())
+}
+
 pub(super) fn check_class(
     saved: &GuestClusterSpec,
     manifest: &Value,
@@ -161,21 +186,7 @@ pub(super) fn check_class(
     ) else {
         return Ok(());
     };
-    let [old, new] = [saved, &merged.spec].map(|spec| immutable_values(spec, ""));
-    let needed: Vec<_> = [
-        "network.podCIDR",
-        "network.serviceCIDR",
-        "network.dnsDomain",
-    ]
-    .into_iter()
-    .chain(
-        saved
-            .encrypts_at_rest()
-            .then_some("controlPlane.encryptionAtRest"),
-    )
-    .filter(|path| old[path] != new[path])
-    .map(|path| format!("spec.{path}: {}", old[path]))
-    .collect();
+    let needed = unmet(saved, &merged.spec);
     ensure!(
         needed.is_empty(),
         "the backup needs {}, which class {} no longer sets. Nothing was created. With --patch, set \

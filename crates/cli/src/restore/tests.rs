@@ -328,3 +328,28 @@ fn recreation_is_refused_if_the_class_no_longer_fits_the_data() {
         assert!(error.contains(needed), "{error}");
     }
 }
+
+#[test]
+fn recreation_is_refused_if_the_patch_does_not_fit_the_data() {
+    let check = |saved: &Value, spec: &Value| {
+        recreate::check_patch(
+            &serde_json::from_value(saved.clone()).unwrap(),
+            &json!({ "spec": spec }),
+        )
+    };
+    let (plain, hardened) = (json!({}), json!({ "security": { "hardened": true } }));
+    check(&plain, &hardened).unwrap();
+    check(
+        &hardened,
+        &json!({ "controlPlane": { "encryptionAtRest": true } }),
+    )
+    .unwrap();
+    let renamed = json!({ "network": { "dnsDomain": "other.local" } });
+    for (saved, needed) in [
+        (hardened, "encryptionAtRest: true"),
+        (renamed, "other.local"),
+    ] {
+        let error = check(&saved, &plain).unwrap_err().to_string();
+        assert!(error.contains(needed), "{error}");
+    }
+}

@@ -21,7 +21,7 @@ use crate::env::TestEnv;
 use crate::kubectl::kubectl;
 use crate::wait::until;
 
-const GATE: &str = "DeclarativeHotplugVolumes";
+pub(crate) const GATE: &str = "DeclarativeHotplugVolumes";
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The guest gets a StorageClass and stays Ready, and status explains what is missing.
@@ -184,7 +184,7 @@ async fn worker(cluster: &Cluster<'_>) -> Result<String> {
         .context("the guest has no worker")
 }
 
-async fn set_gates(env: &TestEnv, gates: &[&str]) -> Result<()> {
+pub(crate) async fn set_gates(env: &TestEnv, gates: &[&str]) -> Result<()> {
     let patch = json!({ "spec": { "configuration": { "developerConfiguration": { "featureGates": gates } } } });
     kubectl(
         env,

@@ -3,6 +3,8 @@
 //! The scenario does the CSI driver's work: it creates and hotplugs a DataVolume, and gives the guest
 //! a PersistentVolume that finds the disk by its serial.
 
+pub(crate) mod recreate;
+
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -38,7 +40,7 @@ pub fn scenarios() -> Vec<Scenario> {
 }
 
 /// The operator looks for the snapshot API when it starts.
-async fn install_with_snapshots(env: &TestEnv) -> Result<()> {
+pub(crate) async fn install_with_snapshots(env: &TestEnv) -> Result<()> {
     let crds = ensure_snapshot_crds(&Progress::detect())?;
     for plural in ["classes", "contents", "s"] {
         let file = crds.join(format!(
@@ -93,11 +95,11 @@ async fn files_come_back(env: &TestEnv) -> Result<()> {
     cluster.delete().await
 }
 
-/// Gives the guest a PVC whose data is in a DataVolume.
-async fn provision(cluster: &Cluster<'_>) -> Result<()> {
-    let (env, driver) = (cluster.env, Driver::enable(cluster).await?);
-    let (vm, volume) = (worker(cluster).await?, driver.create(1).await?);
-    driver.attach(&vm, &volume).await?;
+/// Attaches a DataVolume to the worker, and returns its path there.
+async fn plug(driver: &Driver<'_>, volume: &str) -> Result<String> {
+    let cluster = driver.cluster;
+    let (env, vm) = (cluster.env, worker(cluster).await?);
+    driver.attach(&vm, volume).await?;
     let disk = cluster.infra_object(&format!("dv/{volume}")).await?;
     let serial = disk["metadata"]["uid"].as_str().context("no UID")?;
     let path = format!("{HOTPLUG_DIR}/{serial}");
@@ -110,8 +112,15 @@ async fn provision(cluster: &Cluster<'_>) -> Result<()> {
     })
     .await?;
     cluster.wait_until_healthy(1, 1).await?;
+    Ok(path)
+}
 
-    let node = json!({ "key": "kubernetes.io/hostname", "operator": "In", "values": [vm] });
+/// Gives the guest a PVC, and returns the DataVolume that has its data.
+async fn provision(cluster: &Cluster<'_>) -> Result<String> {
+    let driver = Driver::enable(cluster).await?;
+    let volume = driver.create(1).await?;
+    let path = plug(&driver, &volume).await?;
+    let node = json!({ "key": labels::NODE_POOL, "operator": "In", "values": ["general"] });
     let pv = json!({
         "apiVersion": "v1", "kind": "PersistentVolume", "metadata": { "name": volume },
         "spec": {
@@ -127,9 +136,8 @@ async fn provision(cluster: &Cluster<'_>) -> Result<()> {
             "storageClassName": "", "volumeName": volume,
         },
     });
-    guest_kubectl(cluster, "create -f -", &format!("{pv}\n{pvc}"))
-        .await
-        .map(drop)
+    guest_kubectl(cluster, "create -f -", &format!("{pv}\n{pvc}")).await?;
+    Ok(volume)
 }
 
 async fn back_up(cluster: &Cluster<'_>) -> Result<()> {
