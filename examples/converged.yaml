@@ -1,5 +1,6 @@
 # Three control-plane machines that also run workloads. A dedicated disk isolates etcd from image
-# pulls and workload logs.
+# pulls and workload logs. recipes/converged.yaml adds requests and limits, HAProxy behind a VIP, and
+# priority for etcd's traffic.
 apiVersion: guestcluster.dev/v1alpha1
 kind: GuestCluster
 metadata:

@@ -19,6 +19,8 @@ kubectl describe service -n "$ns" prod-api | has 'LoadBalancer Ingress'
 step machines
 kubectl -n tenant-a get vm,vmi,dv,pod -l guestcluster.dev/cluster=prod | has virt-launcher-prod-cp-1
 kubectl -n tenant-a get dv -l guestcluster.dev/disk=golden | has Succeeded
+kubectl get datavolumes,vm,vmi -A -o custom-columns=NAME:.metadata.name,URL:.spec..url,IMAGE:.spec..image | has docker://
+kubectl --kubeconfig prod.kubeconfig get pods -A -o custom-columns=NAME:.metadata.name,IMAGE:.spec..image | has flannel:
 kubectl -n tenant-a describe vmi "$machine" | has Running
 kubectl -n tenant-a events --for "vmi/$machine" | has "$machine"
 pod=$(kubectl -n tenant-a get pod -l "guestcluster.dev/machine=$machine" -o name)

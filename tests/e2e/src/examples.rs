@@ -26,7 +26,9 @@ pub fn scenarios() -> Vec<Scenario> {
 }
 
 async fn every_example_becomes_ready(env: &TestEnv) -> anyhow::Result<()> {
-    let files = files(&env.file("examples"))?;
+    let mut files = files(&env.file("examples"))?;
+    // The group `recipes` provides what these need of a site.
+    files.retain(|file| !file.starts_with(env.file("examples/recipes")));
     anyhow::ensure!(!files.is_empty(), "no examples found");
     let mut failures = Vec::new();
     for file in files {
