@@ -1,4 +1,4 @@
-//! Images of kube-network-policies and metrics-server, with upstream's names and paths.
+//! Images of add-ons, with upstream's names and paths.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -45,14 +45,38 @@ pub async fn push_metrics_server(registry: &Registry) -> Result<PathBuf> {
 }
 
 async fn push(registry: &Registry, name: &str, path: &str, binary: &Path) -> Result<()> {
-    let (scratch, mut files) = (tempfile::tempdir()?, Files::default());
+    let mut files = Files::default();
+    files.copy(path, binary);
+    push_files(registry, name, path, &files).await
+}
+
+/// Pushes an image that runs a binary of the host's Debian release, and trusts the PEM certificate `ca`.
+pub async fn push_with_libc(
+    registry: &Registry,
+    name: &str,
+    binary: &Path,
+    ca: &str,
+) -> Result<()> {
+    let mut files = Files::default();
+    files.copy("program", binary);
+    files.text("etc/ssl/certs/ca-certificates.crt", ca);
+    for path in [
+        "lib/x86_64-linux-gnu/libc.so.6",
+        "lib64/ld-linux-x86-64.so.2",
+    ] {
+        files.copy(path, Path::new("/").join(path).canonicalize()?);
+    }
+    push_files(registry, name, "program", &files).await
+}
+
+async fn push_files(registry: &Registry, name: &str, path: &str, files: &Files) -> Result<()> {
+    let scratch = tempfile::tempdir()?;
     let [archive, layout] = ["image.tar", "layout"].map(|name| scratch.path().join(name));
     let reference = format!("registry.k8s.io/{name}");
-    files.copy(path, binary);
     oci::write_archive(
         &archive,
         &reference,
-        &files,
+        files,
         &json!({ "Entrypoint": [format!("/{path}")] }),
     )?;
     tar::Archive::new(File::open(archive)?).unpack(&layout)?;

@@ -3,6 +3,7 @@
 pub mod argocd;
 pub mod browser;
 pub mod gateway;
+pub mod haproxy;
 pub mod mirror;
 pub mod nfs;
 pub mod other_s3;

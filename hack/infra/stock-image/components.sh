@@ -49,12 +49,13 @@ package storage-names 1
 package iputils-ping 99:1
 sh "${0%/*}/repository.sh" . "$output/debian"
 
-# `packages` has what a bake adds to this Debian root. With another Dir, apt reads none of the host's lists or hooks.
+# `packages` has what a bake and the recipes add to this Debian root.
+# With another Dir, apt reads none of the host's lists or hooks.
 mkdir -p etc var/lib/apt/lists/partial var/cache/apt/archives/partial
 cp --archive "$debian/etc/apt" etc
 printf 'Dir "%s";\nDir::State::status "%s";\nAPT::Sandbox::User "root";\n' "$PWD" "$debian/var/lib/dpkg/status" > apt.conf
 export APT_CONFIG="$PWD/apt.conf"
 apt-get -q update --error-on=any
-apt-get -q -y install --no-install-recommends --download-only nfs-common
+apt-get -q -y install --no-install-recommends --download-only nfs-common haproxy rsyslog rsyslog-gnutls logrotate
 sh "${0%/*}/repository.sh" var/cache/apt/archives "$output/packages"
 rm -r "$output/build"

@@ -34,6 +34,7 @@ pub mod manual;
 mod operations;
 pub mod platform;
 pub mod prober;
+mod recipes;
 pub mod safety;
 mod security;
 pub mod sequences;

@@ -44,6 +44,7 @@ impl Prometheus {
         command.args([
             "--config.file=config.json",
             "--storage.tsdb.path=data",
+            "--web.enable-remote-write-receiver",
             "--web.listen-address",
             &address,
         ]);
@@ -52,6 +53,11 @@ impl Prometheus {
         let mut ready = server.curl("-/ready");
         server.process.wait_for(ready.arg("--fail"))?;
         Ok(server)
+    }
+
+    /// Returns its `host:port`, which also accepts remote writes.
+    pub fn address(&self) -> &str {
+        &self.address
     }
 
     /// Returns the series of an instant query.
