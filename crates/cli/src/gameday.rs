@@ -2,22 +2,32 @@
 
 mod application;
 mod cleanup;
+mod contention;
 mod experiments;
+mod faults;
 mod guest;
+mod long_connections;
+mod pods;
+mod process;
+mod recreate;
 mod report;
 mod restore;
+mod tenant;
 #[cfg(test)]
 mod tests;
+mod upgrade;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail, ensure};
 use clap::Args;
+use guestcluster_api::{GuestCluster, GuestClusterStatus};
 use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::prober::Prober;
 use k8s_openapi::api::core::v1::Node;
 use kube::Api;
+use serde_json::Value;
 
 use crate::connection::Connection;
 use crate::manifests;
@@ -25,13 +35,17 @@ use crate::output::Format;
 use crate::progress::{duration, log};
 use crate::signals::Signals;
 use experiments::Experiment;
+use faults::Fault;
 use guest::{Guest, guest_error};
 use report::{Report, Step, Verdict};
+
+/// Kubernetes' objective for requests about one object.
+const CONTENTION_P99: Duration = Duration::from_secs(1);
 
 /// Run failure experiments on a disposable guest, and report which pass.
 ///
 /// The guest is created from your manifest under a new name. It is deleted at the end, also after
-/// Ctrl-C. No other guest is touched, unless you pass --drain.
+/// Ctrl-C. No other guest is touched, unless you pass --drain, --load or --faults.
 #[derive(Args)]
 pub struct Options {
     /// Manifest of one GuestCluster that does not exist yet; - for stdin.
@@ -40,12 +54,41 @@ pub struct Options {
     /// Namespace of the guest; default: the manifest's.
     #[arg(short, long, value_name = "NAME")]
     namespace: Option<String>,
-    /// Experiments to run, separated by commas; default: all.
+    /// Experiments to run, separated by commas; default: large-packets, kill-member, restart-all,
+    /// replace-control-plane and restore.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     experiments: Vec<Experiment>,
     /// Also drain this host. This moves the machines of every guest on it.
     #[arg(long, value_name = "HOST", required_if_eq("experiments", "drain"))]
     drain: Option<String>,
+    /// Also inject these faults: a YAML list of name, command and undo.
+    #[arg(long, value_name = "FILE", required_if_eq("experiments", "faults"), value_parser = faults::read)]
+    faults: Option<&'static [Fault]>,
+    /// Also run contention, and load this host too. This slows every guest on it.
+    #[arg(long, value_name = "HOST")]
+    load: Option<String>,
+    /// CPUs that each load Pod keeps busy, with 256Mi of memory each; at most 256.
+    #[arg(long, value_name = "N", default_value = "2", value_parser = clap::value_parser!(u32).range(1..=256))]
+    load_cpus: u32,
+    /// Also check that this user is refused the guest's consoles, disks and CA.
+    #[arg(long, value_name = "USER", required_if_eq("experiments", "tenant"))]
+    tenant: Option<String>,
+    /// Group of that user; can be repeated.
+    #[arg(long, value_name = "GROUP", requires = "tenant")]
+    tenant_group: Vec<String>,
+    /// Also upgrade to this Kubernetes version, and go back by a restore.
+    #[arg(long, value_name = "VERSION", required_if_eq("experiments", "upgrade"))]
+    upgrade_to: Option<String>,
+    /// The spec.image of that version, if the manifest has one, with the same kind of source.
+    #[arg(long, value_name = "JSON", requires = "upgrade_to", value_parser = str::parse::<Value>)]
+    upgrade_image: Option<Value>,
+    /// How long a fault, the load and long connections last.
+    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = duration)]
+    hold: Duration,
+    /// Highest p99 API latency that passes, where the API should stay available; default: 1s in
+    /// contention, and otherwise none.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    max_p99: Option<Duration>,
     /// Longest API outage that passes, where the API should stay available.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
     max_outage: Duration,
@@ -62,12 +105,41 @@ pub struct Options {
 
 impl Options {
     fn selected(&self) -> Vec<Experiment> {
-        let mut all = <Experiment as clap::ValueEnum>::value_variants().to_vec();
-        all.retain(|experiment| match experiment {
-            Experiment::Drain => self.drain.is_some(),
-            _ => self.experiments.is_empty() || self.experiments.contains(experiment),
-        });
+        let mut all = Vec::new();
+        for &experiment in <Experiment as clap::ValueEnum>::value_variants() {
+            let is_named = self.experiments.contains(&experiment);
+            let is_selected = match experiment {
+                Experiment::Drain => self.drain.is_some(),
+                Experiment::Tenant => self.tenant.is_some(),
+                Experiment::Upgrade => self.upgrade_to.is_some(),
+                Experiment::Contention => is_named || self.load.is_some(),
+                Experiment::LongConnections | Experiment::Recreate => is_named,
+                _ => is_named || self.experiments.is_empty(),
+            };
+            match experiment {
+                Experiment::Faults => {
+                    all.extend(self.faults.into_iter().flatten().map(Experiment::Fault));
+                }
+                _ if !is_selected => {}
+                Experiment::Upgrade => all.extend([experiment, Experiment::UndoUpgrade]),
+                _ => all.push(experiment),
+            }
+        }
         all
+    }
+
+    /// Refuses experiments that could not finish.
+    fn check(&self, template: &GuestCluster) -> Result<()> {
+        for experiment in self.selected() {
+            match experiment {
+                Experiment::LongConnections | Experiment::Contention | Experiment::Fault(_) => {
+                    ensure!(self.hold < self.timeout, "--hold must be below --timeout");
+                }
+                Experiment::Upgrade => upgrade::check_images(&template.spec, self)?,
+                _ => {}
+            }
+        }
+        Ok(())
     }
 }
 
@@ -79,8 +151,9 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
     let [template] = clusters.as_slice() else {
         bail!("the input has {} GuestClusters: pass one", clusters.len());
     };
+    options.check(template)?;
     let (client, _) = connection.open().await?;
-    if let Some(host) = &options.drain {
+    for host in options.drain.iter().chain(&options.load) {
         let node = Api::<Node>::all(client.clone())
             .get_metadata_opt(host)
             .await?;
@@ -100,7 +173,7 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
 
     let mut report = Report::new(guest.to_string());
     let interrupted = tokio::select! {
-        () = Box::pin(run_steps(&guest, options, &mut report)) => false,
+        () = Box::pin(run_steps(&guest, connection, options, &mut report)) => false,
         () = signals.next() => true,
     };
     let names = options.selected().into_iter().map(Experiment::name);
@@ -113,6 +186,9 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
     };
     let mut step = timed(&guest, "cleanup", options.setup_timeout, cleanup).await;
     if step.result == Verdict::Failed {
+        if let Some(fault) = guest.fault.take() {
+            step.message = format!("{}. First {}", step.message, fault.advice());
+        }
         step.message = format!("{}. Run: {}", step.message, guest.cleanup_command());
     }
     report.add(step);
@@ -123,21 +199,27 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
 }
 
 /// Stops once the guest is broken, because later results would mean nothing.
-async fn run_steps(guest: &Guest, options: &Options, report: &mut Report) {
-    report.add(
-        timed(
-            guest,
-            "create",
-            options.setup_timeout,
-            guest.wait_until_created(),
-        )
-        .await,
-    );
+async fn run_steps(guest: &Guest, connection: &Connection, options: &Options, report: &mut Report) {
+    let create = async {
+        let summary = guest.wait_until_created().await?;
+        // A mistyped version should not cost an hour of experiments.
+        if options.upgrade_to.is_some() {
+            upgrade::edits(guest, options).await?;
+        }
+        Ok(summary)
+    };
+    report.add(timed(guest, "create", options.setup_timeout, create).await);
     for experiment in options.selected() {
-        if !report.passed && guest.ensure_healthy().await.is_err() {
+        // A failed upgrade is what its undo is for.
+        let is_undo = guest.before_upgrade.borrow().is_some();
+        let has_fault = guest.fault.borrow().is_some();
+        if has_fault || !report.passed && !is_undo && guest.ensure_healthy().await.is_err() {
             return;
         }
-        let step = Box::pin(run_experiment(guest, experiment, options, report)).await;
+        let step = Box::pin(run_experiment(
+            guest, experiment, connection, options, report,
+        ))
+        .await;
         report.add(step.unwrap_or_else(|error| {
             Step::new(experiment.name(), Verdict::Failed, format!("{error:#}"))
         }));
@@ -147,6 +229,7 @@ async fn run_steps(guest: &Guest, options: &Options, report: &mut Report) {
 async fn run_experiment(
     guest: &Guest,
     experiment: Experiment,
+    connection: &Connection,
     options: &Options,
     report: &mut Report,
 ) -> Result<Step> {
@@ -158,9 +241,19 @@ async fn run_experiment(
             reason.to_owned(),
         ));
     }
+    let work = Box::pin(async {
+        let message = Box::pin(experiment.run(guest, &status, connection, options)).await?;
+        guest.until(async || guest.ensure_healthy().await).await?;
+        Ok(message)
+    });
+    // The new guest has other addresses and credentials, which the probers would not follow.
+    if experiment == Experiment::Recreate {
+        return Ok(timed(guest, experiment.name(), options.timeout, work).await);
+    }
     let mut users = None;
     if report.application_skipped.is_none() {
-        match Box::pin(application::probe(guest)).await {
+        let has_metrics = options.selected().contains(&Experiment::LongConnections);
+        match Box::pin(application::probe(guest, has_metrics)).await {
             Ok(prober) => users = Some(prober),
             Err(error) => {
                 report.application_skipped =
@@ -168,28 +261,58 @@ async fn run_experiment(
             }
         }
     }
+    Box::pin(measure(guest, experiment, &status, options, users, work)).await
+}
+
+/// Runs an experiment's `work` under the probers, and judges their figures.
+async fn measure(
+    guest: &Guest,
+    experiment: Experiment,
+    status: &GuestClusterStatus,
+    options: &Options,
+    users: Option<Prober>,
+    work: impl Future<Output = Result<String>>,
+) -> Result<Step> {
+    let (keeps_api, mut term) = (experiment.keeps_api(status), None);
+    let is_contention = experiment == Experiment::Contention;
+    if keeps_api {
+        term = Some(pods::etcd_term(guest).await);
+    }
     let prober = Prober::start(guest.config().await?);
-    let work = async {
-        let message = Box::pin(experiment.run(guest, &status, options)).await?;
-        guest.until(async || guest.ensure_healthy().await).await?;
-        Ok(message)
-    };
     let mut step = timed(guest, experiment.name(), options.timeout, work).await;
     let has_recovered = step.result == Verdict::Passed;
-    // Also after a timeout, so that the host is not held during later experiments.
-    guest.end_drain().await?;
+    // Also after a timeout, so that nothing lasts into later experiments.
+    let release = async {
+        guest.release_site().await?;
+        if is_contention {
+            guest.until(async || pods::delete_all(guest).await).await?;
+        }
+        Ok(())
+    };
+    if let Err(error) = guest.progress.within(options.timeout, release).await {
+        step.fail(format!("{error:#}"));
+    }
     let outcome = prober.stop().await?;
-    let limit = experiment.keeps_api(&status).then_some(options.max_outage);
     step.record_requests(
         outcome.since(Duration::ZERO),
-        outcome.longest_outage(),
-        limit,
+        match experiment {
+            Experiment::Contention | Experiment::Fault(_) => outcome.longest_write_outage(),
+            _ => outcome.longest_outage(),
+        },
+        keeps_api.then_some(options.max_outage),
     );
+    let max_p99 = options.max_p99.or(is_contention.then_some(CONTENTION_P99));
+    step.record_p99(outcome.p99(), max_p99.filter(|_| keeps_api));
     if let Some(users) = users {
         step.record_connections(&users.stop().await?);
     }
+    if let Some(before) = term.filter(|_| has_recovered) {
+        let after = pods::etcd_term(guest).await;
+        let elections = before.and_then(|before| Ok(after?.saturating_sub(before)));
+        step.record_elections(elections, !is_contention);
+    }
     // A restore is meant to drop writes. It checks one from before its backup and one from after.
-    if has_recovered && experiment != Experiment::Restore {
+    if has_recovered && !matches!(experiment, Experiment::Restore | Experiment::UndoUpgrade) {
         let lost = guest.until(async || {
             outcome
                 .lost_writes(guest.connect().await?)

@@ -148,6 +148,19 @@ impl Outcome {
         gaps.max().unwrap_or_default()
     }
 
+    /// Returns the longest gap between successful writes. A full or stuck disk still serves reads.
+    pub fn longest_write_outage(&self) -> Duration {
+        let writes = self.0.iter().filter(|request| request.write.is_some());
+        Self(writes.cloned().collect()).longest_outage()
+    }
+
+    /// Returns the 99th percentile of the time until a request succeeded or failed.
+    pub fn p99(&self) -> Option<Duration> {
+        let mut times: Vec<_> = self.0.iter().map(|request| request.elapsed).collect();
+        times.sort();
+        times.into_iter().nth_back(self.0.len() / 100)
+    }
+
     fn acknowledged(&self) -> impl Iterator<Item = (&String, &Request)> {
         let succeeded = self.0.iter().filter(|request| request.error.is_none());
         succeeded.filter_map(|request| Some((request.write.as_ref()?, request)))
@@ -317,6 +330,28 @@ mod tests {
         let outcome = prober.stop().await.unwrap();
         let [refused, _, other] = outcome.failures_by_kind();
         assert_eq!((refused, other), (outcome.0.len() - 2, 1));
+    }
+
+    #[test]
+    fn reads_do_not_end_a_write_outage() {
+        let requests = (0..=60_u64).map(|second| {
+            let is_write = second.is_multiple_of(2);
+            Request {
+                started: Duration::from_secs(second),
+                write: is_write.then(String::new),
+                ..request(0, is_write.then_some("database space exceeded"))
+            }
+        });
+        let outcome = Outcome(requests.collect());
+        assert_eq!(outcome.longest_outage().as_secs(), 2);
+        assert_eq!(outcome.longest_write_outage().as_secs(), 60);
+    }
+
+    #[test]
+    fn p99_ignores_the_slowest_hundredth() {
+        let p99 = |count| Outcome((1..=count).rev().map(|n| request(n, None)).collect()).p99();
+        let seconds = [0, 1, 99, 100, 250].map(|count| p99(count).map(|time| time.as_secs()));
+        assert_eq!(seconds, [None, Some(1), Some(99), Some(99), Some(248)]);
     }
 
     #[test]

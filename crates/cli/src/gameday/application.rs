@@ -17,54 +17,70 @@ use crate::connection::list;
 
 const NAME: &str = "gameday-app";
 const PORT: u16 = 8080;
+pub(super) const METRICS_PORT: u16 = 9153;
 const TIMEOUT: Duration = Duration::from_secs(180);
 /// The application must serve this long without a failure before an experiment starts.
 const STEADY: Duration = Duration::from_secs(3);
 
 /// Deploys the application, and probes it once it serves. An error says why it cannot be measured.
-pub(super) async fn probe(guest: &Guest) -> Result<Prober> {
+pub(super) async fn probe(guest: &Guest, has_metrics: bool) -> Result<Prober> {
+    Ok(prober(&serve(guest, has_metrics).await?))
+}
+
+fn prober(host: &str) -> Prober {
+    Prober::http(host.to_owned(), 80, "/health")
+}
+
+/// Deploys the application, and returns its address once it serves.
+pub(super) async fn serve(guest: &Guest, has_metrics: bool) -> Result<String> {
     let cluster = guest.get().await?;
     let status = cluster.status.unwrap_or_default();
     let spec = status
         .class
         .and_then(|class| class.spec())
         .unwrap_or(cluster.spec);
-    let nodes = match spec.topology {
+    let members = match spec.topology {
         Topology::Converged => status.control_plane.replicas,
-        Topology::Dedicated => status.workers.iter().map(|pool| pool.replicas).sum(),
+        Topology::Dedicated => 0,
     };
+    let nodes = members + status.workers.iter().map(|pool| pool.replicas).sum::<i32>();
     ensure!(
         spec.load_balancers.enabled && nodes >= 2,
         "it needs loadBalancers.enabled and two workers"
     );
     let serving = guest.until(async || {
         let client = guest.connect().await?;
-        deploy(guest, &client).await.map_err(guest_error)?;
+        deploy(guest, &client, service(has_metrics))
+            .await
+            .map_err(guest_error)?;
         let host = address(&client).await?;
-        let start = || Prober::http(host.clone(), 80, "/health");
-        let trial = start();
+        let trial = prober(&host);
         tokio::time::sleep(STEADY).await;
         ensure!(
             trial.stop().await?.check_none_lost().is_ok(),
             "the application does not answer at {host}"
         );
         protect(guest, &client).await?;
-        Ok(start())
+        Ok(host)
     });
     guest.progress.within(TIMEOUT, serving).await
 }
 
-async fn deploy(guest: &Guest, client: &Client) -> Result<()> {
+pub(super) fn service(has_metrics: bool) -> Value {
+    let mut ports = vec![json!({ "name": "web", "port": 80, "targetPort": PORT })];
+    ports.extend(has_metrics.then(|| json!({ "name": "metrics", "port": METRICS_PORT })));
+    json!({ "spec": { "type": "LoadBalancer", "selector": { "app": NAME }, "ports": ports } })
+}
+
+async fn deploy(guest: &Guest, client: &Client, service: Value) -> Result<()> {
     // Every guest can pull CoreDNS, and its health endpoint is a web server.
     let system = Api::<Deployment>::namespaced(client.clone(), "kube-system");
     let coredns = json!(system.get("coredns").await?);
     let image = &coredns["spec"]["template"]["spec"]["containers"][0]["image"];
-    let config = json!({ "data": { "Corefile": format!(".:5353 {{\n  health :{PORT}\n}}\n") } });
-    let service = json!({ "spec": {
-        "type": "LoadBalancer",
-        "selector": { "app": NAME },
-        "ports": [{ "port": 80, "targetPort": PORT }],
-    }});
+    // The zone puts the Pod's name on its metrics page.
+    let corefile =
+        format!("{{$HOSTNAME}}:5353 {{\n  health :{PORT}\n  prometheus :{METRICS_PORT}\n}}\n");
+    let config = json!({ "data": { "Corefile": corefile } });
     guest.apply(&api::<ConfigMap>(client), NAME, config).await?;
     guest.apply(&api::<Service>(client), NAME, service).await?;
     guest
@@ -132,13 +148,17 @@ async fn address(client: &Client) -> Result<String> {
         .with_context(|| format!("Service {NAME} has no address"))
 }
 
+pub(super) async fn replicas(client: &Client) -> kube::Result<Vec<Pod>> {
+    list(api(client), Some(&format!("app={NAME}"))).await
+}
+
 /// Adds the budget once two Nodes have taken a replica. With only one, it would block a drain.
 async fn protect(guest: &Guest, client: &Client) -> Result<()> {
     let budgets = api::<PodDisruptionBudget>(client);
     if budgets.get_opt(NAME).await?.is_some() {
         return Ok(());
     }
-    let pods = list(api::<Pod>(client), Some(&format!("app={NAME}"))).await?;
+    let pods = replicas(client).await?;
     let nodes: BTreeSet<_> = pods
         .into_iter()
         .filter_map(|pod| pod.spec?.node_name)

@@ -14,20 +14,32 @@ use kube::api::DeleteParams;
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
-use super::Options;
+use super::faults::{self, Fault};
 use super::guest::{Guest, condition, ensure_settled, guest_error};
-use crate::connection::list;
+use super::{Options, contention, long_connections, recreate, tenant, upgrade};
+use crate::connection::{Connection, list};
 
 /// In the order in which they run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Experiment {
     LargePackets,
+    LongConnections,
+    Tenant,
+    Contention,
     // Before the others move machines off the chosen host.
     Drain,
+    // Stands for all the faults of --faults.
+    Faults,
+    #[value(skip)]
+    Fault(&'static Fault),
     KillMember,
     RestartAll,
     ReplaceControlPlane,
     Restore,
+    Upgrade,
+    #[value(skip)]
+    UndoUpgrade,
+    Recreate,
 }
 
 impl Experiment {
@@ -39,6 +51,14 @@ impl Experiment {
             Self::RestartAll => "restart-all",
             Self::ReplaceControlPlane => "replace-control-plane",
             Self::Restore => "restore",
+            Self::LongConnections => "long-connections",
+            Self::Tenant => "tenant",
+            Self::Contention => "contention",
+            Self::Faults => "faults",
+            Self::Fault(fault) => fault.name.as_str(),
+            Self::Upgrade => "upgrade",
+            Self::UndoUpgrade => "undo-upgrade",
+            Self::Recreate => "recreate",
         }
     }
 
@@ -54,7 +74,9 @@ impl Experiment {
             {
                 Some("needs a class with network.mtu.verify")
             }
-            Self::Restore if of_class.is_some_and(|spec| spec.backup.is_none()) => {
+            Self::Restore | Self::Upgrade | Self::UndoUpgrade | Self::Recreate
+                if of_class.as_ref().is_some_and(|spec| spec.backup.is_none()) =>
+            {
                 Some("needs a class with a backup destination")
             }
             Self::KillMember if status.control_plane.replicas < 3 => {
@@ -67,7 +89,12 @@ impl Experiment {
 
     /// Returns whether the guest's API should stay available.
     pub const fn keeps_api(self, status: &GuestClusterStatus) -> bool {
-        !matches!(self, Self::RestartAll | Self::Restore) && status.control_plane.replicas > 1
+        match self {
+            Self::RestartAll | Self::Restore | Self::UndoUpgrade | Self::Recreate => false,
+            Self::Fault(fault) => !fault.expect_outage,
+            Self::Contention => true,
+            _ => status.control_plane.replicas > 1,
+        }
     }
 
     /// Returns what was done.
@@ -75,6 +102,7 @@ impl Experiment {
         self,
         guest: &Guest,
         before: &GuestClusterStatus,
+        connection: &Connection,
         options: &Options,
     ) -> Result<String> {
         match self {
@@ -84,6 +112,14 @@ impl Experiment {
             Self::RestartAll => restart_all(guest).await,
             Self::ReplaceControlPlane => replace_control_plane(guest, before).await,
             Self::Restore => super::restore::run(guest, before).await,
+            Self::LongConnections => long_connections::run(guest, options.hold).await,
+            Self::Tenant => tenant::run(guest, before, connection, options).await,
+            Self::Contention => contention::run(guest, before, options).await,
+            Self::Faults => bail!("it needs --faults"),
+            Self::Fault(fault) => faults::run(guest, before, connection, fault, options.hold).await,
+            Self::Upgrade => upgrade::run(guest, before, options).await,
+            Self::UndoUpgrade => upgrade::undo(guest, connection).await,
+            Self::Recreate => recreate::run(guest, before, connection).await,
         }
     }
 }
@@ -109,7 +145,7 @@ async fn drain(guest: &Guest, before: &GuestClusterStatus, host: &str) -> Result
             json!({ "spec": { "nodeName": host, "reason": "game day" } }),
         )
         .await?;
-    guest
+    let after = guest
         .until(async || {
             let conditions = api
                 .get(&guest.name)
@@ -122,15 +158,32 @@ async fn drain(guest: &Guest, before: &GuestClusterStatus, host: &str) -> Result
                 .find(|condition| condition.type_ == "Ready")
                 .context("waiting for the operator")?;
             ensure!(ready.status == "True", ready.message);
-            ensure_settled(&guest.status().await?)
+            let status = guest.status().await?;
+            ensure_settled(&status).map(|()| status)
         })
         .await?;
-    let moved = recorded(before)
-        .filter(|machine| machine.host.as_deref() == Some(host))
-        .count();
-    Ok(format!(
-        "Drained {host}, which ran {moved} of the guest's machines"
-    ))
+    Ok(describe_drain(before, &after, host))
+}
+
+/// A live migration keeps the VMI.
+pub(super) fn describe_drain(
+    before: &GuestClusterStatus,
+    after: &GuestClusterStatus,
+    host: &str,
+) -> String {
+    let (mut migrated, mut restarted, mut replaced) = (0, 0, 0);
+    for old in recorded(before).filter(|machine| machine.host.as_deref() == Some(host)) {
+        match recorded(after).find(|new| new.name == old.name) {
+            Some(new) if new.instance == old.instance => migrated += 1,
+            Some(_) => restarted += 1,
+            None => replaced += 1,
+        }
+    }
+    format!(
+        "Drained {host}, which ran {} of the guest's machines: {migrated} live-migrated, \
+         {restarted} restarted, {replaced} replaced",
+        migrated + restarted + replaced
+    )
 }
 
 /// The oldest member is usually etcd's leader.

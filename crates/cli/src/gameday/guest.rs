@@ -1,15 +1,19 @@
 //! The disposable guest: its creation and its health.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::fmt::{self};
 use std::hash::{BuildHasher as _, RandomState};
+use std::rc::Rc;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use guestcluster_api::spec::Deletion;
 use guestcluster_api::{ConditionType, GuestCluster, GuestClusterStatus, labels, names};
 use guestcluster_bridge::capi::KUBECONFIG_KEY;
+use guestcluster_planner::desired::InForce;
 use guestcluster_shell::apply::Object;
+use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::kubeconfig;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
@@ -18,6 +22,7 @@ use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, Client, Config, Resource, ResourceExt};
 use serde_json::{Value, json};
 
+use super::faults::Injected;
 use crate::connection::{explain, interactive_client, is_forbidden, list};
 use crate::progress::Progress;
 
@@ -33,6 +38,10 @@ pub(super) struct Guest {
     pub uid: String,
     /// Kinds of which an object may have been created.
     pub created_kinds: RefCell<BTreeSet<String>>,
+    pub fault: RefCell<Option<Rc<Injected>>>,
+    /// The edit that takes back an upgrade, once that has started.
+    pub before_upgrade: RefCell<Option<Value>>,
+    pub is_recreated: Cell<bool>,
     pub progress: Progress,
 }
 
@@ -56,7 +65,7 @@ pub(super) fn disposable(template: &GuestCluster, name: &str, checks_mtu: bool) 
     if spec.class_ref.is_none() {
         spec.network.mtu.verify |= checks_mtu;
         if let Some(backup) = &mut spec.backup {
-            backup.suspend = true;
+            (backup.suspend, backup.before_upgrade) = (true, false);
         }
     }
     cluster
@@ -105,6 +114,9 @@ impl Guest {
             name,
             uid: created.uid().unwrap_or_default(),
             created_kinds: RefCell::new([GuestCluster::kind(&()).into_owned()].into()),
+            fault: RefCell::default(),
+            before_upgrade: RefCell::default(),
+            is_recreated: Cell::default(),
             progress: Progress::default(),
         })
     }
@@ -146,6 +158,10 @@ impl Guest {
         Ok(self.api().get(&self.name).await?)
     }
 
+    pub async fn in_force(&self) -> Result<InForce> {
+        self.get().await.map(InForce::new)
+    }
+
     pub async fn edit(&self, spec: Value) -> Result<()> {
         let patch = Patch::Merge(json!({ "spec": spec }));
         let patched = self
@@ -185,6 +201,16 @@ impl Guest {
 
     pub async fn until<T>(&self, check: impl AsyncFnMut() -> Result<T>) -> Result<T> {
         self.progress.until(check).await
+    }
+
+    /// Sleeps, and names `what` as the cause of the wait.
+    pub async fn hold(&self, what: &str, time: Duration) -> Result<()> {
+        let started = monotonic();
+        self.until(async || {
+            ensure!(started.elapsed() >= time, "holding {what} for {time:?}");
+            Ok(())
+        })
+        .await
     }
 
     pub async fn wait_until_created(&self) -> Result<String> {

@@ -34,6 +34,8 @@ pub(super) struct Step {
     pub requests: Option<Requests>,
     pub writes: Option<Writes>,
     pub connections: Option<Connections>,
+    /// How far etcd's term rose. It is read only where the API should stay available.
+    pub elections: Option<u64>,
     pub message: String,
 }
 
@@ -58,6 +60,7 @@ pub(super) struct Requests {
     sent: usize,
     failed: usize,
     longest_outage_seconds: f32,
+    p99_seconds: Option<f32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -76,6 +79,7 @@ impl Step {
             requests: None,
             writes: None,
             connections: None,
+            elections: None,
             message,
         }
     }
@@ -117,12 +121,45 @@ impl Step {
             sent,
             failed,
             longest_outage_seconds: outage.as_secs_f32(),
+            p99_seconds: None,
         });
-        if let Some(limit) = limit.filter(|limit| outage > *limit && self.result == Verdict::Passed)
-        {
-            self.result = Verdict::Failed;
-            self.message =
-                format!("the API was unavailable for {outage:.1?}, and --max-outage is {limit:?}");
+        if let Some(limit) = limit.filter(|limit| outage > *limit) {
+            self.fail(format!(
+                "the API was unavailable for {outage:.1?}, and --max-outage is {limit:?}"
+            ));
+        }
+    }
+
+    /// Adds to the recorded requests. A latency above `limit` fails the step.
+    pub fn record_p99(&mut self, p99: Option<Duration>, limit: Option<Duration>) {
+        if let Some(requests) = &mut self.requests {
+            requests.p99_seconds = p99.map(|p99| p99.as_secs_f32());
+        }
+        if let Some((p99, limit)) = p99.zip(limit).filter(|(p99, limit)| p99 > limit) {
+            self.fail(format!(
+                "the API's p99 latency was {p99:.2?}, and --max-p99 is {limit:?}"
+            ));
+        }
+    }
+
+    /// Where no election is allowed, an unknown number fails the step too.
+    pub fn record_elections(&mut self, elections: anyhow::Result<u64>, are_allowed: bool) {
+        self.elections = elections.as_ref().ok().copied();
+        match elections {
+            Err(error) if are_allowed => log(&format!("  cannot count elections: {error:#}")),
+            Err(error) => self.fail(format!("cannot count elections: {error:#}")),
+            Ok(1..) if !are_allowed => self.fail(
+                "etcd lost its leader: give the control plane dedicated CPUs and faster disks"
+                    .to_owned(),
+            ),
+            Ok(_) => {}
+        }
+    }
+
+    /// Keeps the message of an earlier failure.
+    pub fn fail(&mut self, message: String) {
+        if self.result == Verdict::Passed {
+            (self.result, self.message) = (Verdict::Failed, message);
         }
     }
 }
@@ -170,6 +207,8 @@ impl Report {
             "LONGEST OUTAGE",
             "LOST WRITES",
             "FAILED CONNECTIONS",
+            "P99",
+            "ELECTIONS",
             "DETAILS",
         ];
         let mut rows = vec![header.map(str::to_owned).to_vec()];
@@ -192,6 +231,9 @@ impl Report {
                         c.failed, c.sent, c.refused_or_reset
                     )
                 }),
+                step.requests
+                    .and_then(|requests| Some(format!("{:.2}s", requests.p99_seconds?))),
+                step.elections.map(|count| count.to_string()),
                 Some(step.message.clone()),
             ];
             rows.push(

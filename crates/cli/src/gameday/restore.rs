@@ -1,4 +1,6 @@
-//! The restore experiment.
+//! The restore experiment, and the backups and restores of the others.
+
+use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use guestcluster_api::backup::{BackupPhase, IDENTITY_KEY};
@@ -6,20 +8,14 @@ use guestcluster_api::restore::{RestorePhase, RestoreRequest};
 use guestcluster_api::{ConditionType, GuestClusterBackup, GuestClusterStatus, Reason, labels};
 use guestcluster_backup::Keys;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::guest::{Guest, condition};
-
-const LATER_MARKER: &str = "gameday-after-backup";
+use super::process;
+use crate::connection::Connection;
 
 pub(super) async fn run(guest: &Guest, before: &GuestClusterStatus) -> Result<String> {
-    let is_temporary = condition(before, ConditionType::BackupHealthy)?.reason
-        == Reason::BackupNotConfigured.as_str();
-    if is_temporary {
-        add_temporary_storage(guest).await?;
-    }
-    let request = take_backup(guest).await?;
-    guest.write_marker(LATER_MARKER).await?;
+    let request = back_up(guest, before, &guest.name).await?;
     guest.edit(json!({ "restore": request })).await?;
     let restore = guest.until(async || {
         let status = guest.status().await?;
@@ -37,19 +33,64 @@ pub(super) async fn run(guest: &Guest, before: &GuestClusterStatus) -> Result<St
         "the restore failed: {}",
         restore.message.unwrap_or_default()
     );
-    let has_later_write = guest
-        .until(async || guest.has_marker(LATER_MARKER).await)
-        .await?;
-    ensure!(
-        !has_later_write,
-        "the guest still has data written after the backup"
-    );
-    let storage = if is_temporary {
+    ensure_rewound(guest, &guest.name).await?;
+    let storage = if lacks_destination(before)? {
         "a temporary PVC"
     } else {
         "its configured destination"
     };
     Ok(format!("Restored a backup from {storage}"))
+}
+
+fn lacks_destination(status: &GuestClusterStatus) -> Result<bool> {
+    let reason = &condition(status, ConditionType::BackupHealthy)?.reason;
+    Ok(reason == Reason::BackupNotConfigured.as_str())
+}
+
+/// Takes a backup, and then writes a marker of the same name, which its restore must drop.
+pub(super) async fn back_up(
+    guest: &Guest,
+    before: &GuestClusterStatus,
+    name: &str,
+) -> Result<RestoreRequest> {
+    if lacks_destination(before)? {
+        add_temporary_storage(guest).await?;
+    }
+    let request = take_backup(guest, name).await?;
+    guest.write_marker(name).await?;
+    Ok(request)
+}
+
+async fn ensure_rewound(guest: &Guest, backup: &str) -> Result<()> {
+    let has_later_write = guest.until(async || guest.has_marker(backup).await).await?;
+    ensure!(
+        !has_later_write,
+        "the guest still has data written after the backup"
+    );
+    Ok(())
+}
+
+/// Runs the command that an administrator would. As a child, it cannot print into the report.
+pub(super) async fn by_command(
+    guest: &Guest,
+    connection: &Connection,
+    backup: &str,
+    flag: Option<&str>,
+) -> Result<()> {
+    let mut command = Command::new(std::env::current_exe()?);
+    command.args(["restore", &guest.name, "-n", &guest.namespace, "--yes"]);
+    command.args(["--backup", backup]).args(flag);
+    command.args(connection.as_user.iter().flat_map(|user| ["--as", user]));
+    let groups = connection.as_group.iter();
+    command.args(groups.flat_map(|group| ["--as-group", group]));
+    let context = process::PinnedContext::new(connection).await?;
+    command.env("KUBECONFIG", &context.kubeconfig);
+    process::run(&guest.progress, "the restore", &mut command).await?;
+    ensure_rewound(guest, backup).await
+}
+
+pub(super) fn claim_spec() -> Value {
+    json!({ "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } })
 }
 
 async fn add_temporary_storage(guest: &Guest) -> Result<()> {
@@ -59,7 +100,7 @@ async fn add_temporary_storage(guest: &Guest) -> Result<()> {
     );
     let key = json!({ "metadata": metadata, "stringData": { IDENTITY_KEY: Keys::generate() } });
     guest.apply(&guest.api::<Secret>(), name, key).await?;
-    let mut spec = json!({ "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } });
+    let mut spec = claim_spec();
     if let Some(class) = guest
         .get()
         .await?
@@ -78,23 +119,23 @@ async fn add_temporary_storage(guest: &Guest) -> Result<()> {
             json!({ "metadata": metadata, "spec": spec }),
         )
         .await?;
-    let policy = json!({ "destination": { "pvc": { "claimName": name } }, "keySecret": name, "suspend": true });
+    let policy = json!({ "destination": { "pvc": { "claimName": name } }, "keySecret": name, "suspend": true, "beforeUpgrade": false });
     guest.edit(json!({ "backup": policy })).await?;
     guest.until(async || guest.status().await.map(drop)).await
 }
 
 /// Returns the request that restores the new backup.
-async fn take_backup(guest: &Guest) -> Result<RestoreRequest> {
+async fn take_backup(guest: &Guest, name: &str) -> Result<RestoreRequest> {
     let backups = guest.api::<GuestClusterBackup>();
     guest
         .apply(
             &backups,
-            &guest.name,
+            name,
             json!({ "spec": { "clusterName": guest.name } }),
         )
         .await?;
     let status = guest.until(async || {
-        let status = backups.get(&guest.name).await?.status.unwrap_or_default();
+        let status = backups.get(name).await?.status.unwrap_or_default();
         let is_done = matches!(status.phase, BackupPhase::Completed | BackupPhase::Failed);
         ensure!(
             is_done,

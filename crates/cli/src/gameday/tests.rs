@@ -140,3 +140,163 @@ fn lost_write_fails_the_step() {
         assert!(report.text().contains(cell));
     }
 }
+
+#[test]
+fn later_experiments_are_opt_in() {
+    for (flags, expected) in [
+        (
+            "",
+            "large-packets kill-member restart-all replace-control-plane restore",
+        ),
+        ("--experiments recreate --load h", "contention recreate"),
+        (
+            "--experiments long-connections --tenant t --upgrade-to v",
+            "long-connections tenant upgrade undo-upgrade",
+        ),
+    ] {
+        assert_eq!(selected(flags).unwrap().join(" "), expected);
+    }
+    for name in ["faults", "tenant", "upgrade", "undo-upgrade"] {
+        assert!(selected(&format!("--experiments {name}")).is_err());
+    }
+}
+
+#[test]
+fn refuses_what_could_not_finish() {
+    for (flags, expected) in [
+        ("--timeout 20s", "Ok"),
+        ("--timeout 20s --load h", "--hold"),
+        ("--upgrade-to v1.37.0", "--upgrade-image"),
+    ] {
+        let command = Command::parse_from(format!("gameday -f a {flags}").split(' '));
+        let result = format!("{:?}", command.options.check(&template()));
+        assert!(result.contains(expected), "{result}");
+    }
+}
+
+#[test]
+fn refuses_incomplete_faults() {
+    let fault = "- {name: a, command: b, undo: c}\n";
+    assert_eq!(faults::parse(fault).unwrap()[0].name, "fault/a");
+    for (text, expected) in [
+        ("[]", "1 to 50"),
+        (&fault.repeat(2), "unique"),
+        ("- {name: A B, command: b, undo: c}", "lowercase"),
+        ("- {name: a, command: b}", "undo"),
+        ("- {name: a, command: b, undo: ' '}", "an undo"),
+        ("- {name: a, command: b, undo: c, outage: true}", "unknown"),
+    ] {
+        let error = faults::parse(text).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+/// Returns a guest on a fake API server, and a status with one member.
+async fn fake_guest() -> (Guest, GuestClusterStatus) {
+    let (client, _) = fake::client(|line| {
+        if line.contains("/prod") {
+            return (
+                StatusCode::NOT_FOUND,
+                json!({ "code": 404, "reason": "NotFound" }),
+            );
+        }
+        (StatusCode::OK, json!(template()))
+    });
+    let guest = Box::pin(Guest::create(client, &template(), false)).await;
+    (guest.unwrap(), members(&[("m", None)]))
+}
+
+fn members(machines: &[(&str, Option<&str>)]) -> GuestClusterStatus {
+    let machine = |(name, vmi): &(_, _)| json!({ "name": name, "phase": "Ready", "host": "h", "instance": vmi });
+    let machines: Value = machines.iter().map(machine).collect();
+    serde_json::from_value(json!({ "controlPlane": { "machines": machines } })).unwrap()
+}
+
+#[tokio::test]
+async fn failed_command_is_killed_and_undone_in_the_same_context() {
+    let ((guest, status), dir) = (fake_guest().await, tempfile::tempdir().unwrap());
+    let file = |name| dir.path().join(name);
+    let [command, undo] = [
+        "for _ in $(seq 300); do touch fault; sleep 0.1; done & false; true",
+        // The first attempt fails.
+        "mkdir tried && exit 3; rm -f fault; cp ${KUBECONFIG%%:*} $GAMEDAY_HOST",
+    ]
+    .map(|script| format!("cd {}; {script}", dir.path().display()));
+    let text = json!([{ "name": "a", "command": command, "undo": undo }]).to_string();
+    let fault = &faults::parse(&text).unwrap()[0];
+    let connection = |name| Connection {
+        kubeconfig: Some(file(name)),
+        ..Connection::default()
+    };
+    std::fs::write(file("config"), "current-context: staging").unwrap();
+    let result = Box::pin(faults::run(
+        &guest,
+        &status,
+        &connection("config"),
+        fault,
+        Duration::ZERO,
+    ))
+    .await;
+    assert!(result.unwrap_err().to_string().contains("command failed"));
+    std::fs::write(file("config"), "current-context: production").unwrap();
+    Box::pin(guest.release_site()).await.unwrap();
+    assert!(!file("fault").exists() && guest.fault.take().is_none());
+    let seen = connection("h").read().await.unwrap().clone();
+    assert_eq!(seen.current_context.unwrap(), "staging");
+}
+
+#[test]
+fn metrics_are_published_only_on_request() {
+    let port = |has_metrics| {
+        application::service(has_metrics)["spec"]["ports"]
+            .get(1)
+            .is_some()
+    };
+    assert_eq!([false, true].map(port), [false, true]);
+}
+
+#[tokio::test]
+async fn user_who_is_refused_everything_is_no_tenant() {
+    let (tenant, _) = fake::client(|_| (StatusCode::FORBIDDEN, json!({ "code": 403 })));
+    let result = tenant::ensure_refused(&fake_guest().await.0, "m", tenant).await;
+    assert!(result.unwrap_err().to_string().contains("prove nothing"));
+}
+
+#[test]
+fn drain_says_how_machines_moved() {
+    let before = members(&[("a", None), ("b", None), ("c", Some("1")), ("d", None)]);
+    let after = members(&[("a", None), ("b", Some("2")), ("c", Some("3")), ("e", None)]);
+    let text = experiments::describe_drain(&before, &after, "h");
+    assert!(text.ends_with("1 live-migrated, 2 restarted, 1 replaced"));
+}
+
+#[test]
+fn election_or_unknown_term_fails_only_contention() {
+    for (elections, are_allowed, expected) in [
+        (Some(0), false, Verdict::Passed),
+        (Some(1), false, Verdict::Failed),
+        (None, false, Verdict::Failed),
+        (Some(1), true, Verdict::Passed),
+        (None, true, Verdict::Passed),
+    ] {
+        let mut step = Step::new("any", Verdict::Passed, String::new());
+        step.record_elections(elections.ok_or(anyhow!("no answer")), are_allowed);
+        assert_eq!((step.result, step.elections), (expected, elections));
+    }
+}
+
+#[tokio::test]
+async fn closed_connection_is_not_reopened() {
+    use tokio::io::AsyncWriteExt as _;
+    let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = ("127.0.0.1".to_owned(), server.local_addr().unwrap().port());
+    let client = tokio::spawn(long_connections::keep_open(address, Duration::MAX));
+    let (mut stream, _) = server.accept().await.unwrap();
+    stream
+        .write_all(b"HTTP/1.1 200 OK\r\n\r\n0\r\n\r\n")
+        .await
+        .unwrap();
+    stream.shutdown().await.unwrap();
+    let error = format!("{:#}", client.await.unwrap().unwrap_err());
+    assert!(error.ends_with("it was closed"), "{error}");
+}
