@@ -123,6 +123,17 @@ pub fn all() -> Vec<Group> {
         Group::new("platform", crate::platform::scenarios)
             .prepare(crate::platform::monitoring::prepare)
             .timeout(20),
+        Group::new(
+            "gameday-recovery",
+            crate::platform::gameday::recovery::scenarios,
+        )
+        .installs_operator()
+        .prepare(crate::platform::gameday::recovery::prepare)
+        .timeout(20),
+        Group::new("latency", crate::platform::monitoring::slow_disk::scenarios)
+            .installs_operator()
+            .prepare(crate::platform::monitoring::prepare)
+            .timeout(25),
         Group::new("security", crate::security::scenarios)
             .prepare(|_, progress| guestcluster_infra::addon_images::ensure(progress))
             .timeout(30),
@@ -132,6 +143,9 @@ pub fn all() -> Vec<Group> {
         Group::new("examples", crate::examples::scenarios)
             .rig(|_| {})
             .timeout(25),
+        Group::new("recipes", crate::recipes::scenarios)
+            .prepare(crate::recipes::prepare)
+            .timeout(15),
         Group::new("live-migration", crate::hosts::migration_scenarios),
         Group::new("fake-conformance", crate::fake_conformance::scenarios),
         Group::new("kubevirt", crate::kubevirt::scenarios)

@@ -1,7 +1,7 @@
 //! Group `platform`: what a platform team uses to run a fleet.
 
 pub(crate) mod classes;
-mod gameday;
+pub(crate) mod gameday;
 pub(crate) mod monitoring;
 mod plugin;
 pub(crate) mod rollout;
@@ -26,5 +26,8 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(gameday::gameday_with_class, faults),
         scenario!(gameday::gameday_measures_an_application, faults),
         scenario!(gameday::gameday_passes, faults),
+        scenario!(gameday::site::gameday_passes_on_a_sound_site, faults),
+        scenario!(gameday::site::gameday_fails_on_a_broken_site, faults),
+        scenario!(gameday::site::interrupted_gameday_ends_its_load, faults),
     ]
 }

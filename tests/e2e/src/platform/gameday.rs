@@ -1,5 +1,8 @@
 //! `kubectl guestcluster gameday` on a healthy and on a broken infrastructure.
 
+pub(crate) mod recovery;
+pub(super) mod site;
+
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -109,9 +112,7 @@ pub async fn interrupted_gameday_cleans_up(env: &TestEnv) -> Result<()> {
         },
     )
     .await?;
-    let pid = run.child.id().context("the plugin has exited")?;
-    env.run(Path::new("sh"), &["-c", &format!("kill -INT {pid}")], "")
-        .await?;
+    run.interrupt(env).await?;
     run.finish(false, &["Passed", "Skipped", "Passed"]).await?;
     kubectl(
         env,
@@ -145,6 +146,26 @@ pub async fn gameday_with_class(env: &TestEnv) -> Result<()> {
 
 const fn template(env: &TestEnv) -> Cluster<'_> {
     Cluster::new(env, NAMESPACE, "template")
+}
+
+async fn guest_name(env: &TestEnv) -> Result<String> {
+    let name = "jsonpath={.items[0].metadata.name}";
+    kubectl(env, &format!("-n {NAMESPACE} get guestcluster -o {name}")).await
+}
+
+fn step<'a>(report: &'a Value, name: &str) -> &'a Value {
+    let mut steps = report["steps"].as_array().into_iter().flatten();
+    steps
+        .find(|step| step["name"] == name)
+        .unwrap_or(&Value::Null)
+}
+
+fn ensure_messages(report: &Value, expected: &[(&str, &str)]) -> Result<()> {
+    for (name, text) in expected {
+        let message = step(report, name)["message"].to_string();
+        ensure!(message.contains(text), "{name} does not say {text:?}");
+    }
+    Ok(())
 }
 
 async fn ensure_clean(env: &TestEnv) -> Result<()> {
@@ -202,6 +223,13 @@ impl GameDay {
             }
         }
         anyhow::bail!("the plugin ended without printing {expected:?}")
+    }
+
+    async fn interrupt(&self, env: &TestEnv) -> Result<()> {
+        let pid = self.child.id().context("the plugin has exited")?;
+        env.run(Path::new("sh"), &["-c", &format!("kill -INT {pid}")], "")
+            .await
+            .map(drop)
     }
 
     /// Checks the exit code and the result of each step, and returns the report.
