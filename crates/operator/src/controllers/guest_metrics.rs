@@ -11,13 +11,14 @@ mod read;
 #[cfg(test)]
 mod tests;
 
-use std::collections::btree_map::{BTreeMap, Entry};
+use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::backoff::Jitter;
+use guestcluster_shell::clock::{Instant, monotonic};
 use guestcluster_shell::metrics::{Metrics, Sink};
 use guestcluster_shell::queue::{Limits, Loop, Requeue};
 use guestcluster_shell::shutdown::Shutdown;
@@ -42,8 +43,8 @@ pub(crate) struct Context<'a> {
     pub interval: Duration,
 }
 
-/// The last reading of each guest, or `None` until its first one.
-type Readings = Arc<Mutex<BTreeMap<NamespacedName, Option<Reading>>>>;
+/// When each guest is due, and its last reading.
+type Readings = Arc<Mutex<BTreeMap<NamespacedName, (Instant, Option<Reading>)>>>;
 
 /// Reads the guests until shutdown.
 pub(crate) async fn run(context: Context<'_>, metrics: &Metrics, shutdown: &Shutdown) {
@@ -53,7 +54,7 @@ pub(crate) async fn run(context: Context<'_>, metrics: &Metrics, shutdown: &Shut
     let limits = Limits {
         concurrency: CONCURRENCY,
         drain: Duration::ZERO,
-        resync: context.interval * 2,
+        resync: context.interval * 3,
         ..Limits::default()
     };
     let jitter = Jitter::from_seed(rand::random());
@@ -69,25 +70,29 @@ impl Context<'_> {
             lock(readings).remove(&key);
             return Ok(Requeue::Gone);
         };
-        if let Entry::Vacant(entry) = lock(readings).entry(key.clone()) {
-            entry.insert(None);
-            // A new leader finds all guests at once.
-            return Ok(Requeue::After(self.interval.mul_f64(rand::random())));
+        // A new leader finds all guests at once.
+        let first = monotonic() + self.interval.mul_f64(0.9 * rand::random::<f64>());
+        let mut due = lock(readings).entry(key.clone()).or_insert((first, None)).0;
+        if monotonic() >= due {
+            let mut reading = on_worker(read::guest(self.clients.clone(), targets)).await;
+            let mut readings = lock(readings);
+            due = monotonic() + SECOND_READING;
+            if let Some((_, Some(last))) = readings.remove(&key) {
+                reading.compare_with(last);
+                due = monotonic() + self.interval.mul_f64(0.9).max(SECOND_READING);
+            }
+            readings.insert(key, (due, Some(reading)));
         }
-        let mut reading = on_worker(read::guest(self.clients.clone(), targets)).await;
-        let mut readings = lock(readings);
-        let last = readings.entry(key).or_default();
-        let wait = last.take().map_or(SECOND_READING, |last| {
-            reading.compare_with(last);
-            self.interval
-        });
-        *last = Some(reading);
-        Ok(Requeue::After(wait))
+        // The next probe usually comes within this slack, and its connections are then still open.
+        let latest = due + self.interval / 4;
+        Ok(Requeue::After(
+            latest.saturating_duration_since(monotonic()),
+        ))
     }
 }
 
 fn gauges(sink: &mut Sink<'_>, readings: &Readings) {
-    for (key, reading) in &*lock(readings) {
+    for (key, (_, reading)) in &*lock(readings) {
         let Some(reading) = reading else { continue };
         let (namespace, cluster) = (("namespace", &*key.namespace), ("cluster", &*key.name));
         for (machine, member) in &reading.members {

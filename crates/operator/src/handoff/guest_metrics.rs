@@ -25,15 +25,13 @@ pub(crate) struct MetricTargets {
 }
 
 impl MetricTargets {
-    /// Starts, updates or stops the readings of a guest.
+    /// Starts, updates or stops the readings of a guest. One that is due is taken now.
     pub fn set(&self, key: &NamespacedName, targets: Option<Targets>) {
-        let starts_or_stops = match targets {
-            Some(targets) => lock(&self.guests).insert(key.clone(), targets).is_none(),
-            None => lock(&self.guests).remove(key).is_some(),
+        match targets {
+            Some(targets) => lock(&self.guests).insert(key.clone(), targets),
+            None => lock(&self.guests).remove(key),
         };
-        if starts_or_stops {
-            self.queue.add(key.clone());
-        }
+        self.queue.add(key.clone());
     }
 
     pub fn get(&self, key: &NamespacedName) -> Option<Targets> {

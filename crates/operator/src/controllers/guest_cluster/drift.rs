@@ -23,6 +23,7 @@ use crate::error::Error;
 use crate::guest::api::dynamic;
 use crate::infra_api::InfraApi;
 use crate::secrets::SecretReader;
+use crate::task::on_worker;
 
 /// Time between polls of a guest, and between repairs of one object. Just below the shortest
 /// requeue delay of a settled cluster.
@@ -103,9 +104,15 @@ impl Reader<'_> {
             (true, None) => return Ok(State::Unknown),
         };
         let (api, name) = dynamic(&client, &manifest)?;
-        let live = calls
-            .with_timeout(format!("get {name}"), api.get_opt(&name))
-            .await?;
+        let read = {
+            let (api, name, calls) = (api.clone(), name.clone(), calls.clone());
+            async move {
+                calls
+                    .with_timeout(format!("get {name}"), api.get_opt(&name))
+                    .await
+            }
+        };
+        let live = on_worker(read).await?;
         let live = live.map(|live| json!(live));
         let state = compare(&manifest, live.as_ref());
         // A webhook would undo every repair, and only the API server can tell its work from an edit.

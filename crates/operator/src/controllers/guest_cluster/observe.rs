@@ -50,13 +50,12 @@ impl Controller {
         observed.ca_expiry = state.ca_expiries.values().min().copied();
         let tasks = &mut state.etcd_tasks;
         etcd::execute::collect(guests, &self.events, scope, &mut observed, tasks).await;
-        observed.unreachable = self
-            .states
-            .hosts
-            .watch(scope.key, targets::backends(&observed));
+        let backends = targets::backends(&observed);
+        observed.unreachable = self.states.hosts.watch(scope.key, backends);
         let probe = Box::pin(probes::probe(guests, scope, &mut observed, state));
         self.states.await_guest(scope.key, probe).await;
-        observed.infra = infra::without_hosts(&self.stores, &self.settings, scope);
+        observed.infra =
+            infra::without_hosts(&self.stores, &self.states.snapshots, &self.settings, scope);
         observed.infra.drains = self.analyzer.drains();
         let services = load_balancers::observe::observe(guests, scope, &mut observed, state);
         Box::pin(services).await;

@@ -56,14 +56,18 @@ pub(super) async fn guest(clients: ClientCache, targets: Targets) -> Reading {
 }
 
 async fn member(clients: &ClientCache, name: String, key: ClientKey) -> (String, Member) {
-    let text = match clients.uncached(&key, READ_TIMEOUT).await {
-        Ok(client) => head(&client, &name, "/metrics").await.unwrap_or_default(),
-        Err(_) => Vec::new(),
-    };
-    (
-        name,
-        Member::parse(str::from_utf8(&text).unwrap_or_default()),
-    )
+    let mut text = None;
+    if let Ok(client) = clients.get(&key).await {
+        text = head(&client, &name, "/metrics").await;
+    }
+    // The probe's client saves a handshake, but does not wait as long.
+    if text.is_none()
+        && let Ok(client) = clients.uncached(&key, READ_TIMEOUT).await
+    {
+        text = head(&client, &name, "/metrics").await;
+    }
+    let text = String::from_utf8(text.unwrap_or_default());
+    (name, Member::parse(&text.unwrap_or_default()))
 }
 
 pub(super) async fn nodes(client: &Client, names: Vec<String>) -> Vec<(String, Pressure)> {
@@ -89,7 +93,8 @@ async fn head(client: &Client, machine: &str, path: &str) -> Option<Vec<u8>> {
     let read = async {
         let response = client.send(Request::get(path).body(Body::empty())?).await?;
         anyhow::ensure!(response.status().is_success(), response.status());
-        let (mut body, mut head) = (response.into_body().into_data_stream(), Vec::new());
+        let mut body = response.into_body().into_data_stream();
+        let mut head = Vec::with_capacity(HEAD_BYTES);
         while let Some(chunk) = body.next().await.transpose()? {
             head.extend_from_slice(&chunk[..chunk.len().min(HEAD_BYTES - head.len())]);
         }

@@ -31,13 +31,9 @@ pub(crate) fn without_probes(
         cluster: &InForce::assume(cluster.clone()),
         desired,
     };
-    let mut infra = infra::without_hosts(stores, &desired.settings, &scope);
-    infra::add_hosts(
-        &mut infra,
-        stores,
-        &crate::cache::host_snapshots::HostSnapshots::default(),
-        &scope,
-    );
+    let snapshots = crate::cache::host_snapshots::HostSnapshots::default();
+    let mut infra = infra::without_hosts(stores, &snapshots, &desired.settings, &scope);
+    infra::add_hosts(&mut infra, stores, &snapshots, &scope);
     Observed {
         infra,
         ..from_stores(stores, &scope)

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::labels;
 use guestcluster_capacity::Usage;
+use guestcluster_planner::cidr::Cidr;
 use guestcluster_planner::desired::Settings;
 use guestcluster_planner::maintenance;
 use guestcluster_planner::observed::Infra;
@@ -21,20 +22,20 @@ use crate::controllers::guest_cluster::scope::Scope;
 use crate::infra_api;
 
 /// Leaves out the hosts: see [`add_hosts`].
-pub(super) fn without_hosts(stores: &Stores, settings: &Settings, scope: &Scope<'_>) -> Infra {
+pub(super) fn without_hosts(
+    stores: &Stores,
+    snapshots: &HostSnapshots,
+    settings: &Settings,
+    scope: &Scope<'_>,
+) -> Infra {
     let key = scope.key;
-    let parse_cidrs = |texts: &mut dyn Iterator<Item = &String>| {
-        texts
-            .filter_map(|text| text.parse().ok())
-            .collect::<BTreeSet<_>>()
-    };
-    let hosts = stores.hosts.all();
-    let mut pods = parse_cidrs(&mut hosts.iter().flat_map(|host| &host.spec.pod_cidrs));
+    let mut pods = snapshots.pod_cidrs(stores);
     pods.extend(&settings.infra_pod_ranges);
     let mut services = stores
         .service_ranges
         .fold(BTreeSet::new(), |mut all, service_cidr| {
-            all.extend(parse_cidrs(&mut service_cidr.spec.cidrs.iter()));
+            let texts = service_cidr.spec.cidrs.iter();
+            all.extend(texts.filter_map(|text| text.parse::<Cidr>().ok()));
             all
         });
     services.extend(&settings.infra_service_ranges);
