@@ -17,6 +17,9 @@ use crate::model::site::eviction::Eviction;
 
 /// Time after which an unfinished eviction is reported as stuck.
 const EVICTION_STUCK_AFTER: SignedDuration = SignedDuration::from_mins(10);
+/// Counted from a machine's boot, so that a broken controller cannot hold a drain.
+const CONTROLLERS_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
+const CORDON_TAINT: &str = "node.kubernetes.io/unschedulable";
 
 pub(super) fn advance(
     context: &Context<'_>,
@@ -177,6 +180,12 @@ fn wait_for_other_role(
         if holds_turn(other) {
             return Err(Wait::For(format!("the drain of {}", other.name)));
         }
+        if awaits_controllers(other) {
+            return Err(Wait::For(format!(
+                "kube-controller-manager to remove the taint {CORDON_TAINT} from {}",
+                other.name
+            )));
+        }
         // The worker's proxy may have lost its watches with that API server. While it stays a backend,
         // it would forward to evicted Pods.
         if other.role == Role::ControlPlane && context.observed.warming_up.contains(&other.name) {
@@ -184,6 +193,15 @@ fn wait_for_other_role(
         }
     }
     Ok(())
+}
+
+/// A restarted member is ready before kube-controller-manager has its Lease again. Until then, Services
+/// would keep evicted Pods, and the uncordoned Node keeps its taint.
+fn awaits_controllers(machine: &MachineView<'_>) -> bool {
+    let uncordoned = machine.node.filter(|node| !node.unschedulable);
+    machine.is_up()
+        && machine.boot_age < CONTROLLERS_TIMEOUT
+        && uncordoned.is_some_and(|node| node.taints.contains(CORDON_TAINT))
 }
 
 fn take_down(

@@ -159,3 +159,18 @@ fn backend_is_drained_once_the_member_forwards_traffic(#[values(false, true)] fo
     let cordons = |action: &Action| matches!(action, Action::SetDrain { .. });
     assert_eq!(plan.actions.iter().any(cordons), forwards, "{plan:#?}");
 }
+
+#[test]
+fn worker_waits_five_minutes_for_the_controller_manager() {
+    let mut world = guest(Topology::Converged, 1);
+    let taints = &mut world.node_mut(MEMBER).unwrap().taints;
+    taints.insert("node.kubernetes.io/unschedulable".to_owned());
+    world.step(Step::Restart(Role::Worker, true));
+    world.reconcile(ReconcileFault::None);
+    assert_has(
+        &condition(&world.status(), "Reconciling"),
+        "kube-controller-manager",
+    );
+    assert!(!world.node_mut(WORKER).unwrap().unschedulable);
+    assert_eq!(cordons(&mut world), (1, 1), "{}", world.log());
+}
