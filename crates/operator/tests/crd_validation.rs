@@ -116,6 +116,10 @@ fn invalid_settings() -> Vec<(Value, &'static str)> {
             json!({ "controlPlane": { "audit": { "policy": { "rules": [{ "level": "All" }] } } } }),
             "Metadata",
         ),
+        (
+            json!({ "controlPlane": { "auditWebhook": { "url": "https://a.example" } } }),
+            "needs an audit policy",
+        ),
     ]
 }
 
