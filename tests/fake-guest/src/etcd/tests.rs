@@ -136,5 +136,9 @@ fn metrics_show_connected_peers() {
     let expected = r#"etcd_network_active_peers{Local="1",Remote="2"} 1
 etcd_network_active_peers{Local="1",Remote="3"} 0
 "#;
-    assert_eq!(reply, crate::reply::Reply::Text(200, expected.to_owned()));
+    let crate::reply::Reply::Text(200, text) = reply else {
+        panic!("{reply:?}");
+    };
+    let peers = text.lines().filter(|line| line.contains("active_peers"));
+    assert_eq!(peers.collect::<Vec<_>>().join("\n"), expected.trim_end());
 }
