@@ -75,6 +75,11 @@ fn removal_from_etcd_outlasts_failed_probe() {
     let (plan, _) = world.dry_run_with(&observed);
     assert_eq!(plan.actions, []);
     assert!(plan.departures.unwrap().contains_key(&removed));
+    world.step(Step::DisconnectGuest);
+    world.reconcile(ReconcileFault::None);
+    world.step(Step::ReconnectGuest);
+    settle(&mut world);
+    assert_eq!(world.status().control_plane.machines.len(), 1);
 }
 
 #[test]
