@@ -1,5 +1,5 @@
 //! Group `fake-conformance`: replays the fake guest's recorded exchanges against a real guest, to show that
-//! both respond alike. Creates the recording if it is missing.
+//! both respond alike. If they do not, it fails and leaves a new recording to review.
 
 use std::time::Duration;
 
@@ -58,13 +58,13 @@ pub async fn recording_matches_real_guest(env: &TestEnv) -> anyhow::Result<()> {
     let mut guest = RealGuest::connect(&cluster).await?;
     let found = run_script(&mut guest).await?;
     cluster.delete().await?;
-    let file = env.file(RECORDING);
-    if !file.exists() {
-        let text = serde_json::to_string_pretty(&found)? + "\n";
-        std::fs::write(&file, text).with_context(|| format!("write {}", file.display()))?;
-        println!("  recorded {} exchanges in {RECORDING}", found.len());
-        return Ok(());
-    }
+    let (file, new) = (env.file(RECORDING), env.file("target/exchanges.json"));
+    std::fs::create_dir_all(env.file("target"))?;
+    std::fs::write(&new, serde_json::to_string_pretty(&found)? + "\n")?;
+    println!(
+        "  to accept a change, review {} and copy it to {RECORDING}",
+        new.display()
+    );
     let recorded: Vec<Exchange> = serde_json::from_slice(&std::fs::read(&file)?)?;
     let mismatches = recorded.iter().zip(&found).filter(|(a, b)| a != b);
     let mismatches: Vec<_> = mismatches.collect();

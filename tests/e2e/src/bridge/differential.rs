@@ -35,15 +35,10 @@ pub async fn compare_with_capk(env: &TestEnv) -> anyhow::Result<()> {
     println!("{text}");
     let problems = check_intended(&found);
     anyhow::ensure!(problems.is_empty(), "{}", problems.join("; "));
-    let file = env.file(PAGE);
-    if !file.exists() {
-        std::fs::write(&file, text).with_context(|| format!("write {}", file.display()))?;
-        return Ok(());
-    }
-    let documented = std::fs::read_to_string(&file)?;
+    let documented = std::fs::read_to_string(env.file(PAGE)).context(PAGE)?;
     anyhow::ensure!(
         documented == text,
-        "{PAGE} differs from the table above: delete it, rerun this scenario and review the diff"
+        "{PAGE} differs from the page above: replace it, and review the diff"
     );
     Ok(())
 }
