@@ -87,6 +87,10 @@ fn replicas_default_by_profile() {
     json!({ "node": { "files": [{ "path": "/a" }] }, "controlPlane": { "auditWebhook": { "url": "https://a", "tokenFile": "/a" } } }),
     "add /a to spec.controlPlane.node.files"
 )]
+#[case(
+    json!({ "controlPlane": { "node": { "files": [{ "path": "/var/run/a" }] }, "auditWebhook": { "url": "https://a", "tokenFile": "/var/run/a" } } }),
+    "files in /var/run/ may not survive a restart"
+)]
 fn an_invalid_setting_is_named(#[case] patch: Value, #[case] message: &str) {
     let errors = Desired::parse(&guest(&patch), &Settings::default()).unwrap_err();
     assert_has(&errors.to_string(), message);

@@ -91,13 +91,33 @@ fn check_audit_webhook(control_plane: &ControlPlane, errors: &mut Vec<String>) {
     if let Some(Err(error)) = webhook.ca.as_deref().map(Certificate::from_pem_bundle) {
         errors.push(format!("spec.controlPlane.auditWebhook.ca: {error}"));
     }
+    let Some(path) = &webhook.token_file else {
+        return;
+    };
     // `spec.node.files` would put the token on the workers too.
-    let mut files = control_plane.node.files.iter();
-    if let Some(path) = &webhook.token_file
-        && !files.any(|file| file.path == *path)
+    if !control_plane
+        .node
+        .files
+        .iter()
+        .any(|file| file.path == *path)
     {
         errors.push(format!(
             "spec.controlPlane.auditWebhook.tokenFile: add {path} to spec.controlPlane.node.files"
+        ));
+    }
+    // Files are written only at the first boot.
+    let volatile = [
+        "/run/",
+        "/var/run/",
+        "/var/lock/",
+        "/tmp/",
+        "/var/tmp/",
+        "/dev/",
+    ];
+    if let Some(dir) = volatile.iter().find(|dir| path.starts_with(**dir)) {
+        errors.push(format!(
+            "spec.controlPlane.auditWebhook.tokenFile: files in {dir} may not survive a restart: \
+             use a path such as /etc/audit-token"
         ));
     }
 }
