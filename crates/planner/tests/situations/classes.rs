@@ -371,3 +371,21 @@ fn bound_on_replicas_limits_autoscaling() {
     assert!(with(3).is_ok());
     assert_contains(&with(4).unwrap_err(), "use at most 3");
 }
+
+#[rstest]
+#[case::no_offer(json!({ "workerTemplate": null, "sizes": null }), false)]
+#[case::sizes(json!({ "workerTemplate": null }), true)]
+#[case::template(json!({ "sizes": null }), true)]
+fn converged_class_has_pools_only_if_it_offers_them(
+    #[case] mut patch: Value,
+    #[case] is_offered: bool,
+) {
+    patch["template"] = json!({ "topology": "Converged" });
+    let (class, mut spec) = (class(&patch).spec, guest("shop", &json!({})).spec);
+    match merge(&spec, &class) {
+        Ok(merged) => assert!(is_offered && merged.spec.workers.len() == 1),
+        Err(errors) => assert!(!is_offered && errors.to_string().contains("no workerTemplate")),
+    }
+    spec.workers.clear();
+    merge(&spec, &class).unwrap();
+}

@@ -38,6 +38,15 @@ pub fn merge(
         .map(|pool| merger.worker_pool(class, pool, offer.as_ref().ok().copied()))
         .collect();
     let mut errors = merger.errors;
+    // Such a class confines only the control plane, so a pool could run on any host.
+    let offers_pools = !class.worker_template.is_empty() || !class.sizes.is_empty();
+    if spec["topology"] == "Converged" && !offers_pools && !requested.workers.is_empty() {
+        errors.push(
+            "spec.workers: the class has no workerTemplate or sizes, which the pools of a Converged \
+             guest need: remove workers"
+                .to_owned(),
+        );
+    }
     match offer {
         Ok(offer) => (spec["version"], spec["image"]) = (json!(offer.version), json!(offer.image)),
         Err(error) => errors.push(error),
