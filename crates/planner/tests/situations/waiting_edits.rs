@@ -153,8 +153,8 @@ fn renamed_autoscaled_pool_keeps_its_size() {
 }
 
 #[rstest]
-fn class_withdraws_access_outside_a_window(
-    #[values(false, true)] is_own_window: bool,
+fn class_withdraws_access_while_its_rollout_is_held(
+    #[values("rollout's window", "guest's window", "DaemonSet")] hold: &str,
     #[values("security", "controlPlane")] last_removed: &str,
 ) {
     let oidc =
@@ -179,9 +179,14 @@ fn class_withdraws_access_outside_a_window(
     assert_eq!(roll_out(&mut fleet, "1", &template), 1);
 
     let windows = json!([{ "schedule": "0 2 * * SAT", "durationMinutes": 20 }]);
-    play(&mut fleet.guests[0], &[CloseWindow(is_own_window)]);
-    if !is_own_window {
-        fleet.rollout.spec.windows = from_value(windows).unwrap();
+    play(
+        &mut fleet.guests[0],
+        &[CloseWindow(hold == "guest's window")],
+    );
+    match hold {
+        "rollout's window" => fleet.rollout.spec.windows = from_value(windows).unwrap(),
+        "DaemonSet" => fleet.rollout.spec.wait_for_daemon_sets = vec!["a/absent".to_owned()],
+        _ => {}
     }
     let mut next = template.clone();
     let edit =
@@ -202,6 +207,7 @@ fn class_withdraws_access_outside_a_window(
 
     fleet.guests[0].step(CloseWindow(last_removed == "security"));
     fleet.rollout.spec.windows.clear();
+    fleet.rollout.spec.wait_for_daemon_sets.clear();
     assert_eq!(roll_out(&mut fleet, "1", &template), 1);
 }
 

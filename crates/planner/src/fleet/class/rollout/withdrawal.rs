@@ -1,4 +1,4 @@
-//! Withdraws the access that a revision removes, while a window holds up the rest of it.
+//! Withdraws the access that a revision removes, while a window or the infrastructure holds up the rest of it.
 
 use guestcluster_api::class::AppliedClass;
 use guestcluster_api::rollout::RolloutPhase;
@@ -13,6 +13,11 @@ use crate::model::window::{Calendar, opening};
 
 /// Ends the revision's name, so that rolling the same one out again returns the access.
 pub(super) const SUFFIX: &str = "+withdrawn";
+/// These waits have no limit.
+const HELD: [RolloutPhase; 2] = [
+    RolloutPhase::WaitingForWindow,
+    RolloutPhase::WaitingForInfrastructure,
+];
 const GROUPS: &str = "/security/groupBindings";
 
 /// Adds to the guest's `next` `status.class` what rollouts give it apart from a revision.
@@ -33,9 +38,7 @@ pub fn with_rollouts<'a>(
                     && !spec.paused
                     && status.iter().all(|own| own.phase != RolloutPhase::Halted)
                     && spec.selector.matches(guest)
-                    && (status
-                        .iter()
-                        .any(|own| own.phase == RolloutPhase::WaitingForWindow)
+                    && (status.iter().any(|own| HELD.contains(&own.phase))
                         || opening(&spec.windows, &TimeZone::UTC, now) != Ok(now)
                         || Calendar::of(guest).wait(now).is_some())
             })
