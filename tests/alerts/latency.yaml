@@ -16,7 +16,7 @@ tests:
       - { series: 'container_pressure_memory_waiting_seconds_total{id="/", node="h1"}', values: 0x40 }
       - { series: 'container_pressure_io_waiting_seconds_total{id="/", node="h1"}', values: 0+30x40 }
       - { series: 'container_pressure_io_waiting_seconds_total{id="/", node="h2"}', values: 0+54x40 }
-      - { series: 'guestcluster_operator_etcd_wal_fsync_p99_seconds{namespace="a", cluster="g", machine="g-cp-1"}', values: 0.2x7 stale _x4 0.2x30 }
+      - { series: 'guestcluster_operator_etcd_wal_fsync_p99_seconds{namespace="a", cluster="g", machine="g-cp-1"}', values: 0.2x7 stale _x6 0.2x30 }
       - { series: 'guestcluster_operator_etcd_wal_fsync_p99_seconds{namespace="a", cluster="g", machine="g-cp-2"}', values: 0.01x15 0.2x5 0.01x20 }
       - { series: 'guestcluster_operator_etcd_backend_commit_p99_seconds{namespace="a", cluster="g", machine="g-cp-2"}', values: 0.3x40 }
       - { series: 'guestcluster_operator_etcd_peer_round_trip_p99_seconds{namespace="a", cluster="g", machine="g-cp-1"}', values: 0.184x40 }

@@ -155,7 +155,7 @@ groups:
           description: Delete objects in the guest, or raise quota-backend-bytes in spec.controlPlane.etcd.extraArgs.
 
   # The etcd alerts accept etcd's own series, from an agent in the guest, and the operator's. Only the
-  # operator's name the host. last_over_time bridges one failed reading.
+  # operator's name the host. last_over_time bridges one failed reading, with its timeouts.
   - name: guestcluster-latency
     rules:
       # One series, even while the operator's replicas disagree about a machine that moves.
@@ -202,7 +202,7 @@ groups:
             sum by (namespace, cluster, job, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m]))
           ) > 0.1
           or
-          max by (namespace, cluster, machine) (last_over_time(guestcluster_operator_etcd_wal_fsync_p99_seconds[6m]))
+          max by (namespace, cluster, machine) (last_over_time(guestcluster_operator_etcd_wal_fsync_p99_seconds[8m]))
             * on (namespace, cluster, machine) group_left (host) guestcluster:machine:host > 0.1
         for: 10m
         labels:
@@ -222,7 +222,7 @@ groups:
             sum by (namespace, cluster, job, instance, le) (rate(etcd_disk_backend_commit_duration_seconds_bucket[5m]))
           ) > 0.25
           or
-          max by (namespace, cluster, machine) (last_over_time(guestcluster_operator_etcd_backend_commit_p99_seconds[6m]))
+          max by (namespace, cluster, machine) (last_over_time(guestcluster_operator_etcd_backend_commit_p99_seconds[8m]))
             * on (namespace, cluster, machine) group_left (host) guestcluster:machine:host > 0.25
         for: 10m
         labels:
@@ -238,7 +238,7 @@ groups:
       # The bound of a bucket, because a reading has too few samples to interpolate.
       - alert: EtcdPeersSlow
         expr: |
-          max by (namespace, cluster, machine) (last_over_time(guestcluster_operator_etcd_peer_round_trip_p99_seconds[6m]))
+          max by (namespace, cluster, machine) (last_over_time(guestcluster_operator_etcd_peer_round_trip_p99_seconds[8m]))
             * on (namespace, cluster, machine) group_left (host) guestcluster:machine:host > 0.2048
         for: 10m
         labels:
@@ -303,9 +303,9 @@ groups:
       - alert: GuestNodePressure
         expr: |
           max by (namespace, cluster, machine, resource) (
-            last_over_time(guestcluster_operator_node_pressure_ratio{resource="cpu"}[6m]) > 0.6
-            or last_over_time(guestcluster_operator_node_pressure_ratio{resource="memory"}[6m]) > 0.1
-            or last_over_time(guestcluster_operator_node_pressure_ratio{resource="io"}[6m]) > 0.5
+            last_over_time(guestcluster_operator_node_pressure_ratio{resource="cpu"}[8m]) > 0.6
+            or last_over_time(guestcluster_operator_node_pressure_ratio{resource="memory"}[8m]) > 0.1
+            or last_over_time(guestcluster_operator_node_pressure_ratio{resource="io"}[8m]) > 0.5
           ) * on (namespace, cluster, machine) group_left (host) guestcluster:machine:host
         for: 15m
         labels:
