@@ -33,6 +33,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(recreates_with_a_volume, faults),
         scenario!(fails_without_image_or_key, faults),
         scenario!(interrupted_recreation_cleans_up, faults),
+        scenario!(interrupted_upgrade_cleans_up, faults),
         scenario!(upgrades_and_goes_back, faults),
     ]
 }
@@ -106,6 +107,23 @@ async fn interrupted_recreation_cleans_up(env: &TestEnv) -> Result<()> {
         labelled.contains("guestcluster") && labelled.contains("-ca\n"),
         "only these have the label: {labelled}"
     );
+    ensure_clean(env).await
+}
+
+/// The new image is absent, so the upgrade is still under way at the interrupt.
+async fn interrupted_upgrade_cleans_up(env: &TestEnv) -> Result<()> {
+    let image = json!({ "registry": "registry.local/absent:1" });
+    let flags = format!("--experiments upgrade --upgrade-to v1.37.0 --upgrade-image {image}");
+    let mut run = GameDay::start(env, 1, &json!({}), &flags).await?;
+    run.read_until("upgrade: started").await?;
+    let version = format!("-n {NAMESPACE} get guestcluster -o jsonpath={{.items[*].spec.version}}");
+    until("the upgrade has begun", READY_TIMEOUT, || async {
+        Ok((kubectl(env, &version).await? == "v1.37.0").then_some(()))
+    })
+    .await?;
+    run.interrupt(env).await?;
+    run.finish(false, &["Passed", "Skipped", "Skipped", "Passed"])
+        .await?;
     ensure_clean(env).await
 }
 
