@@ -1,5 +1,5 @@
-# The smallest guest with a worker. `cargo xtask demo` applies it, replacing IMAGE with the node image
-# that it built. A bake would need a mirror, because the demo has no route to the internet.
+# The smallest guest with a worker. `cargo xtask demo` applies it, with the version and the IMAGE
+# of the node image that it built. A bake would need a mirror, because the demo has no route to the internet.
 apiVersion: guestcluster.dev/v1alpha1
 kind: GuestCluster
 metadata:

@@ -7,26 +7,12 @@ use anyhow::{Context, Result};
 use crate::process;
 use crate::project::Project;
 
-/// Shares the libraries with `cargo test`.
-const AS_TESTS: &str = "--profile=test";
-
 /// Builds the local infrastructure's runner and machine init, which must be next to this
 /// executable.
 pub fn infra(project: &Project) -> Result<()> {
     binaries(
         project,
         &["guestcluster-infra", "guestcluster-machine-init"],
-    )
-}
-
-/// Like [`infra`], but reuses the library that `cargo xtask` just compiled.
-pub fn infra_only(project: &Project) -> Result<()> {
-    let packages = ["-p", "guestcluster-infra", "-p", "guestcluster-xtask"];
-    process::run(
-        project
-            .cargo()
-            .args(["build", "--locked", "--bins"])
-            .args(packages),
     )
 }
 
@@ -45,35 +31,15 @@ pub fn bench(project: &Project) -> Result<PathBuf> {
     suite(project, "guestcluster-bench")
 }
 
-/// Builds the operator for tests, which compiles much faster than a release.
+/// Builds the operator for the demo and the tests, which compiles much faster than a release. It is
+/// linked statically, because its Pods have no shared libraries.
 pub fn dev_operator(project: &Project) -> Result<PathBuf> {
-    // `cargo rustc --profile=test` would build a test, so the dev profile gets the same settings.
-    let manifest = std::fs::read_to_string(project.path("Cargo.toml"))?;
-    let (_, table) = manifest
-        .split_once("[profile.test.package]\n")
-        .context("Cargo.toml has no test profile")?;
-    let settings = table.lines().take_while(|line| !line.is_empty());
-    operator(
-        project,
-        settings
-            .map(|line| format!("--config=profile.dev.package.{line}"))
-            .collect(),
-    )
-}
-
-/// Builds the operator without any optimisation of the planner, which one guest does not need.
-pub fn demo_operator(project: &Project) -> Result<PathBuf> {
-    operator(project, Vec::new())
-}
-
-/// Links statically, because the operator's Pods have no shared libraries.
-fn operator(project: &Project, flags: Vec<String>) -> Result<PathBuf> {
     const NAME: &str = "guestcluster-operator";
     process::announce("build the operator (static dev build)");
-    let mut command = project.cargo();
-    command
-        .args(["rustc", "--locked", "-p", NAME, "--bin", NAME])
-        .args(flags);
+    // The demo's other builds go first.
+    let mut command = project.command("nice");
+    command.arg(project.cargo().get_program());
+    command.args(["rustc", "--locked", "-p", NAME, "--bin", NAME]);
     // The tests have this feature, so the libraries are shared with them.
     command.args(["--features=tokio/test-util", "--"]);
     process::run(command.args(["-Ctarget-feature=+crt-static", "-Cstrip=debuginfo"]))?;
@@ -98,7 +64,7 @@ fn suite(project: &Project, binary: &str) -> Result<PathBuf> {
 fn binaries(project: &Project, names: &[&str]) -> Result<()> {
     process::announce(&format!("build {}", names.join(", ")));
     let mut command = project.cargo();
-    command.args(["build", "--locked", "--workspace", AS_TESTS]);
+    command.args(["build", "--locked", "--workspace"]);
     for name in names {
         command.args(["--bin", name]);
     }

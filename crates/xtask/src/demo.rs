@@ -14,23 +14,28 @@ use guestcluster_infra::tools::{self, Release};
 use guestcluster_infra::up::{self, Infra, UpOptions};
 use guestcluster_infra::{host_packages, node_image};
 use serde_json::{Value, json};
+use tokio::runtime::Runtime;
 
 use crate::project::Project;
 use crate::{build, process};
 
 /// Starts a local KubeVirt cluster with four hosts, installs the operator with Helm, applies
 /// examples/demo.yaml and fetches a page from an application in the guest.
-/// Needs root. The first run builds
-/// Kubernetes and KubeVirt from source.
+/// Needs root. The first run compiles KubeVirt, and also Kubernetes unless micromamba is installed.
 #[derive(Args)]
 #[command(mut_group("real-hosts", |group| group.requires("kubevirt")))]
 pub struct Options {
     /// Name of the local infrastructure; separate from the one that tests use.
     #[arg(long, default_value = "demo")]
     infra: String,
-    /// GuestCluster manifest to apply. IMAGE in it is replaced with the built node image.
-    #[arg(long, default_value = "examples/demo.yaml")]
-    file: PathBuf,
+    /// GuestCluster manifest to apply instead of examples/demo.yaml. IMAGE in it is replaced with the
+    /// built node image.
+    #[arg(long)]
+    file: Option<PathBuf>,
+    /// Compile the current Kubernetes and Helm, instead of taking older ones from conda-forge.
+    /// --file, --upgrades and --kubevirt imply it.
+    #[arg(long)]
+    from_source: bool,
     /// Also build the node image of the next Kubernetes minor, to try an upgrade.
     #[arg(long)]
     upgrades: bool,
@@ -45,7 +50,7 @@ pub struct Options {
 }
 
 const DURATION: &str =
-    "On two cores the first run takes about 20 more minutes, and later runs about one.";
+    "On two cores the first run takes 10 to 30 more minutes, and later runs about two.";
 const NAMESPACE: &str = "demo";
 const CLUSTER: &str = "demo";
 /// Long enough for software emulation on a busy machine.
@@ -54,50 +59,69 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs the subcommand.
 pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
-    tokio::runtime::Runtime::new()?.block_on(perform(project, options))
+    host_packages::require_root("run the demo")?;
+    let (runtime, progress) = (Runtime::new()?, Progress::detect());
+    progress.note(DURATION);
+    announce(&progress, 1, "build the operator, Kubernetes and KubeVirt");
+    host_packages::ensure(&progress)?;
+    host_packages::install(&[package("curl", Marker::Binary("curl"))], &progress)?;
+    build::infra(project)?;
+    let mut operator = PathBuf::new();
+    // The operator is needed last, so its build takes the time that the others leave.
+    let infra = tools::in_parallel(
+        || start_infra(options, &runtime),
+        || build::dev_operator(project).map(|binary| operator = binary),
+    )?;
+    runtime.block_on(infra.set_operator_binary(&operator))?;
+    runtime.block_on(perform(project, options, &infra, &progress))
 }
 
-async fn perform(project: &Project, options: &Options) -> Result<ExitCode> {
-    host_packages::require_root("run the demo")?;
-    let progress = Progress::detect();
-    let announce = |number: u8, title: &str| progress.note(&format!("Step {number} of 6: {title}"));
+fn announce(progress: &Progress, number: u8, title: &str) {
+    progress.note(&format!("Step {number} of 6: {title}"));
+}
 
-    progress.note(DURATION);
-    announce(1, "build the operator, Kubernetes and KubeVirt");
-    host_packages::ensure(&progress)?;
-    // Together they keep the cores busy. Spinners would overwrite cargo's progress bar.
-    let operator = tools::in_parallel(
-        || build::infra_only(project).and_then(|()| build::demo_operator(project)),
-        || {
-            node_image::ensure_base(&Progress::plain())?;
-            tools::ensure(&Progress::plain()).map(drop)
-        },
+fn start_infra(options: &Options, runtime: &Runtime) -> Result<Infra> {
+    // Spinners would overwrite cargo's progress bar.
+    let progress = &Progress::plain();
+    let from_source =
+        options.from_source || options.file.is_some() || options.upgrades || options.kubevirt;
+    let release = Release::quickest(from_source, progress);
+    tools::in_parallel(
+        || tools::ensure_for(release, progress),
+        || node_image::debian_root(progress).map(drop),
     )?;
-    host_packages::install(&[package("curl", Marker::Binary("curl"))], &progress)?;
-    announce(2, "build the node image");
-    node_image::ensure(Release::Current, &progress)?;
+    announce(progress, 2, "build the node image");
+    node_image::ensure(release, progress)?;
     if options.upgrades {
-        node_image::ensure(Release::Next, &progress)?;
+        node_image::ensure(Release::Next, progress)?;
     }
-    announce(3, "start the infrastructure cluster");
+    announce(progress, 3, "start the infrastructure cluster");
     let up_options = UpOptions {
         name: options.infra.clone(),
-        operator_binary: Some(operator),
+        release,
         upgrades: options.upgrades,
         ..UpOptions::new(options.kubevirt.then(|| options.real.clone()))
     };
-    let infra = up::up(up_options, &progress).await?;
-    announce(4, "install the operator");
-    install(project, &infra, &progress)?;
-    announce(5, "create the guest cluster");
-    apply(project, options, &infra)?;
-    wait_until_ready(&infra, &progress)?;
-    show(&infra).await?;
+    runtime.block_on(up::up(up_options, progress))
+}
+
+async fn perform(
+    project: &Project,
+    options: &Options,
+    infra: &Infra,
+    progress: &Progress,
+) -> Result<ExitCode> {
+    announce(progress, 4, "install the operator");
+    install(project, infra, progress)?;
+    announce(progress, 5, "create the guest cluster");
+    apply(project, options, infra)?;
+    wait_until_ready(infra, progress)?;
+    show(infra).await?;
     if let Some(next) = &infra.options().next_image {
         println!("Node image for {}: {}", next.kubernetes, next.reference);
     }
-    announce(6, "run an application behind a load balancer");
-    fetch_page(project, &infra)?;
+    announce(progress, 6, "run an application behind a load balancer");
+    fetch_page(project, infra)?;
     if options.down {
         up::down(&options.infra).await?;
     } else {
@@ -151,7 +175,10 @@ fn apply(project: &Project, options: &Options, infra: &Infra) -> Result<()> {
         .image
         .as_ref()
         .context("the infrastructure has no node image")?;
-    let file = project.path(&options.file.to_string_lossy());
+    let file = options.file.as_deref();
+    let file = project
+        .root()
+        .join(file.unwrap_or("examples/demo.yaml".as_ref()));
     let text = if options.kubevirt {
         let mut spec = real_hosts::guest_spec(infra)?;
         spec["loadBalancers"] = json!({"enabled": true});
@@ -163,7 +190,8 @@ fn apply(project: &Project, options: &Options, infra: &Infra) -> Result<()> {
     } else {
         let text =
             std::fs::read_to_string(&file).with_context(|| format!("read {}", file.display()))?;
-        text.replace("IMAGE", &image.reference)
+        text.replace(tools::KUBERNETES_VERSION, &image.kubernetes)
+            .replace("IMAGE", &image.reference)
     };
     let namespace = format!(
         "apiVersion: v1\nkind: Namespace\nmetadata:\n  name: {NAMESPACE}\n  labels:\n    guestcluster.dev/guests: \"true\"\n---\n"

@@ -35,6 +35,9 @@ pub struct Options {
     /// Reuse a group's dedicated infrastructure (INFRA-own) and leave it up, for debugging.
     #[arg(long)]
     keep: bool,
+    /// Run the group `smoke` on the Kubernetes and Helm of the other groups, instead of conda-forge's.
+    #[arg(long)]
+    from_source: bool,
     #[command(flatten)]
     real: RealHostOptions,
 }
@@ -59,6 +62,7 @@ pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
         command.arg("--full");
     }
     command.args(options.keep.then_some("--keep"));
+    command.args(options.from_source.then_some("--from-source"));
     command.args(options.real.flags());
     let status = command.status()?;
     Ok(if status.success() {

@@ -133,7 +133,7 @@ async fn perform(project: &Project, Options { name, verb: task }: Options) -> Re
             operator,
             upgrades,
         } => {
-            build::infra_only(project)?;
+            build::infra(project)?;
             let operator_binary = operator.then(|| operator::build(project)).transpose()?;
             let defaults = UpOptions::new(kubevirt.then_some(real));
             let up_options = UpOptions {
@@ -187,7 +187,7 @@ fn build_images(project: &Project, upgrades: bool, kubevirt: bool) -> Result<()>
         println!("node image: {}", image.reference);
     }
     if kubevirt {
-        build::infra_only(project)?;
+        build::infra(project)?;
         up::prepare(UpOptions::new(Some(RealHostOptions::default())), &progress)?;
     }
     Ok(())

@@ -42,14 +42,6 @@ impl Project {
     pub fn command(&self, binary: impl AsRef<std::ffi::OsStr>) -> Command {
         let mut command = Command::new(binary);
         command.current_dir(&self.root);
-        // Drop the package variables set by `cargo run`: build scripts that track them would
-        // trigger rebuilds.
-        for (name, _) in std::env::vars_os() {
-            let text = name.to_string_lossy();
-            if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
-                command.env_remove(&name);
-            }
-        }
         command
     }
 

@@ -45,6 +45,9 @@ pub struct Options {
     /// Run only the tests of the crates.
     #[arg(long, conflicts_with = "jobs")]
     no_e2e: bool,
+    /// Run the group `smoke` on the Kubernetes and Helm of the other groups, instead of conda-forge's.
+    #[arg(long, conflicts_with = "jobs")]
+    from_source: bool,
     #[command(flatten)]
     real: RealHostOptions,
 }
@@ -90,8 +93,10 @@ fn ci(project: &Project, options: &Options) -> Tally {
         crates::build(project).and_then(|ignored| crates::run(project, ignored, false, None));
     let mut tally = Tally::of("crates", crates);
     if !options.no_e2e {
-        let smoke = e2e::command(project, INFRA)
-            .and_then(|mut suite| runner::isolated(suite.arg("smoke"), None));
+        let smoke = e2e::command(project, INFRA).and_then(|mut suite| {
+            suite.args(options.from_source.then_some("--from-source"));
+            runner::isolated(suite.arg("smoke"), None)
+        });
         tally += Tally::of("smoke", smoke);
     }
     tally

@@ -9,12 +9,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use guestcluster_preflight::{CACHE_VARIABLE, cache_dir};
 use ring::digest::{Context as Sha256, SHA256};
 
 use crate::progress::Progress;
-
-/// Environment variable that overrides the cache location.
-pub const ROOT_VARIABLE: &str = "GUESTCLUSTER_CACHE";
 
 /// A build cache shared between runs and checkouts.
 #[derive(Clone, Debug)]
@@ -25,16 +23,9 @@ pub struct Cache {
 impl Cache {
     /// Opens `$GUESTCLUSTER_CACHE`, or `~/.cache/guestcluster` by default.
     pub fn open() -> Result<Self> {
-        let root = match std::env::var_os(ROOT_VARIABLE) {
-            Some(root) => PathBuf::from(root),
-            None => std::env::home_dir()
-                .with_context(|| {
-                    format!(
-                        "no home directory: set {ROOT_VARIABLE} to a directory for the build cache"
-                    )
-                })?
-                .join(".cache/guestcluster"),
-        };
+        let root = cache_dir().with_context(|| {
+            format!("no home directory: set {CACHE_VARIABLE} to a directory for the build cache")
+        })?;
         Ok(Self::at(root))
     }
 

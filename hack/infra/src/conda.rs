@@ -1,6 +1,6 @@
 //! Installs single binaries from conda-forge.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
@@ -21,18 +21,26 @@ pub(crate) fn binaries(
     progress: &Progress,
 ) -> Result<PathBuf> {
     let key = KeyBuilder::default().input("package", package).key();
-    Cache::open()?.ensure(kind, &key, progress, |dir| {
-        let scratch = dir.join("scratch");
-        let mut install = child_command("micromamba");
-        install.env("CONDA_PKGS_DIRS", scratch.join("packages"));
-        install
-            .args(["create", "--yes", "--no-deps", "--channel=conda-forge"])
-            .args(package.split(' '));
-        run(install.arg("--prefix").arg(scratch.join("env")))
-            .with_context(|| format!("cannot install {package}: is micromamba in PATH?"))?;
-        for binary in names {
-            std::fs::copy(scratch.join("env/bin").join(binary), dir.join(binary))?;
-        }
-        Ok(std::fs::remove_dir_all(scratch)?)
-    })
+    Cache::open()?.ensure(kind, &key, progress, |dir| install(package, names, dir))
+}
+
+/// Returns whether packages can be installed.
+pub(crate) fn is_available() -> bool {
+    guestcluster_preflight::find_binary("micromamba").is_some()
+}
+
+/// Puts some binaries of the space-separated packages into `dir`.
+pub(crate) fn install(package: &str, names: &[&str], dir: &Path) -> Result<()> {
+    let scratch = dir.join("scratch");
+    let mut install = child_command("micromamba");
+    install.env("CONDA_PKGS_DIRS", scratch.join("packages"));
+    install
+        .args(["create", "--yes", "--no-deps", "--channel=conda-forge"])
+        .args(package.split(' '));
+    run(install.arg("--prefix").arg(scratch.join("env")))
+        .with_context(|| format!("cannot install {package}: is micromamba in PATH?"))?;
+    for binary in names {
+        std::fs::copy(scratch.join("env/bin").join(binary), dir.join(binary))?;
+    }
+    Ok(std::fs::remove_dir_all(scratch)?)
 }

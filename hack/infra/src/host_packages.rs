@@ -1,8 +1,9 @@
 //! Installs missing Debian packages on the developer machine.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Result, bail};
+use guestcluster_preflight::find_binary;
 
 use crate::build_command::{child_command, run};
 use crate::progress::Progress;
@@ -25,9 +26,6 @@ pub struct Package {
 const PACKAGES: &[Package] = &[
     // Builds the root filesystem of the node image.
     package("debootstrap", Marker::Binary("debootstrap")),
-    // Needed to link flanneld, which uses cgo.
-    package("gcc", Marker::Binary("gcc")),
-    package("libc6-dev", Marker::File("/usr/include/stdlib.h")),
     // Namespaces, their links and routes.
     package("iproute2", Marker::Binary("ip")),
     package("util-linux", Marker::Binary("nsenter")),
@@ -98,26 +96,5 @@ fn present(marker: &Marker) -> bool {
     match marker {
         Marker::Binary(name) => find_binary(name).is_some(),
         Marker::File(path) => Path::new(path).exists(),
-    }
-}
-
-/// Searches `PATH` and the sbin directories, which a user's `PATH` may lack.
-fn find_binary(name: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path)
-        .chain(["/usr/sbin".into(), "/sbin".into()])
-        .map(|dir| dir.join(name))
-        .find(|candidate| candidate.is_file())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn finds_binaries_by_name() {
-        assert!(find_binary("sh").is_some());
-        assert!(find_binary("no-such-program").is_none());
-        assert!(present(&Marker::File("/")));
     }
 }

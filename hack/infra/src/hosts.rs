@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 use crate::addresses::{self, KUBELET_PORT, POD_CIDR};
 use crate::context::InfraContext;
 use crate::kubelet::server::ServerTls;
-use crate::tools::KUBERNETES_VERSION;
+use crate::options::RunnerOptions;
 use crate::{kubelet, virt_handler};
 
 /// Node Lease renewal interval.
@@ -181,11 +181,7 @@ async fn run_host(host: Arc<Host>, ctx: Arc<InfraContext>, tls: ServerTls) {
         None => &ctx.clients.handler,
     };
     tokio::join!(
-        kubelet_heartbeat(
-            &host,
-            &ctx.clients.kubelet,
-            ctx.options.site.os_image.as_deref()
-        ),
+        kubelet_heartbeat(&host, &ctx.clients.kubelet, &ctx.options),
         handler_heartbeat(&host, node_writer),
         kubelet::server::serve(host.clone(), ctx.clone(), tls),
         kubelet::run(host.clone(), ctx.clone()),
@@ -193,7 +189,7 @@ async fn run_host(host: Arc<Host>, ctx: Arc<InfraContext>, tls: ServerTls) {
     );
 }
 
-async fn kubelet_heartbeat(host: &Host, client: &Client, os_image: Option<&str>) {
+async fn kubelet_heartbeat(host: &Host, client: &Client, options: &RunnerOptions) {
     let leases: Api<Lease> = Api::namespaced(client.clone(), "kube-node-lease");
     let nodes: Api<Node> = Api::all(client.clone());
     let booted = Timestamp::now();
@@ -216,7 +212,7 @@ async fn kubelet_heartbeat(host: &Host, client: &Client, os_image: Option<&str>)
             .await
             .map(drop);
         let reported = if renewals.is_multiple_of(RENEWALS_PER_STATUS) {
-            let status = node_status(host, booted, os_image);
+            let status = node_status(host, booted, options);
             let patch = Patch::Strategic(status);
             nodes
                 .patch_status(&host.name, &PatchParams::default(), &patch)
@@ -237,7 +233,7 @@ async fn kubelet_heartbeat(host: &Host, client: &Client, os_image: Option<&str>)
     }
 }
 
-fn node_status(host: &Host, booted: Timestamp, os_image: Option<&str>) -> Value {
+fn node_status(host: &Host, booted: Timestamp, options: &RunnerOptions) -> Value {
     let condition = |kind: &str, status: &str, reason: &str| {
         json!({
             "type": kind, "status": status, "reason": reason,
@@ -253,8 +249,9 @@ fn node_status(host: &Host, booted: Timestamp, os_image: Option<&str>) -> Value 
         ],
         "daemonEndpoints": {"kubeletEndpoint": {"Port": KUBELET_PORT}},
         "nodeInfo": {
-            "kubeletVersion": KUBERNETES_VERSION, "operatingSystem": "linux", "architecture": "amd64",
-            "osImage": os_image.unwrap_or("local infrastructure"), "containerRuntimeVersion": "fake://1",
+            "kubeletVersion": options.release.version(), "operatingSystem": "linux", "architecture": "amd64",
+            "osImage": options.site.os_image.as_deref().unwrap_or("local infrastructure"),
+            "containerRuntimeVersion": "fake://1",
             "kernelVersion": "", "kubeProxyVersion": "",
             "machineID": host.name, "systemUUID": host.name, "bootID": booted.to_string(),
         },

@@ -111,15 +111,9 @@ pub fn ensure(release: Release, progress: &Progress) -> Result<NodeImage> {
     })
 }
 
-/// Returns the node's Debian root.
-pub(crate) fn debian_root(progress: &Progress) -> Result<PathBuf> {
+/// Returns the node's Debian root. It needs no Go binaries, so its build can overlap with theirs.
+pub fn debian_root(progress: &Progress) -> Result<PathBuf> {
     Ok(debian::ensure(&Cache::open()?, progress)?.root)
-}
-
-/// Builds only the Debian root, which needs no Go binaries and can overlap with other builds.
-pub fn ensure_base(progress: &Progress) -> Result<()> {
-    host_packages::ensure(progress)?;
-    debian::ensure(&Cache::open()?, progress).map(drop)
 }
 
 const DIGEST_FILE: &str = "digest";

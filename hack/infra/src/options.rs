@@ -11,6 +11,7 @@ use crate::node_image::NodeImage;
 use crate::real_hosts::{Accelerator, RealHosts};
 use crate::run_dir::RunDir;
 use crate::sites::Site;
+use crate::tools::Release;
 
 /// Waits that stand in for real hardware. They cost no CPU time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +42,9 @@ impl Delays {
 pub struct RunnerOptions {
     /// The name of the infrastructure.
     pub name: String,
+    /// The Kubernetes release of `programs` and `image`.
+    #[serde(default)]
+    pub release: Release,
     /// Number of hosts.
     pub hosts: u8,
     /// Number of fake hosts beside real ones.

@@ -1,13 +1,14 @@
 //! Builds the infrastructure and node binaries from the Go modules pinned in `hack/tools`.
 //!
-//! Outputs are cached by a digest of the module's files, the build arguments and the Go version, so
-//! changing one Go module does not rebuild the others.
+//! Outputs are cached by a digest of the module's files and the build arguments, so changing one Go
+//! module does not rebuild the others.
 
 mod argocd;
 mod build;
 mod catalogue;
 mod cilium;
 mod cluster_api;
+mod common;
 mod conformance;
 mod crds;
 mod kubevirt;
@@ -15,11 +16,11 @@ mod releases;
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{Context, Result};
 
-use crate::cache::{Cache, KeyBuilder};
-use crate::host_packages;
+use crate::cache::{Cache, Key, KeyBuilder};
 use crate::progress::Progress;
 use catalogue::Module;
 
@@ -66,7 +67,12 @@ pub struct Tools {
 ///
 /// Needs Go, and a module proxy for anything not cached.
 pub fn ensure(progress: &Progress) -> Result<Tools> {
-    let (root, digest) = assemble("tools", catalogue::INFRASTRUCTURE, progress)?;
+    ensure_for(Release::Current, progress)
+}
+
+/// Like [`ensure`], with the Kubernetes of `release`.
+pub fn ensure_for(release: Release, progress: &Progress) -> Result<Tools> {
+    let (root, digest) = assemble("tools", &release.infrastructure_modules(), progress)?;
     Ok(Tools {
         binaries: Binaries {
             bin: root.join("bin"),
@@ -169,37 +175,45 @@ pub(crate) fn ensure_metallb(progress: &Progress) -> Result<(Binaries, PathBuf)>
     Ok((Binaries { bin, digest }, manifest))
 }
 
+fn ensure_module(module: &Module, progress: &Progress) -> Result<(Key, PathBuf)> {
+    let key = build::key(module)?;
+    let kind = format!("tool-modules/{}", module.name);
+    let dir = Cache::open()?.ensure(&kind, &key, progress, |dir| {
+        build::module(module, dir, progress)
+    })?;
+    Ok((key, dir))
+}
+
+/// Two builds keep the cores busy while one downloads or links. Kubernetes and KubeVirt compile most
+/// of the packages that the others share, so those wait for them.
+fn build_all(modules: &[&Module], progress: &Progress) -> Result<()> {
+    let (first, rest): (Vec<&Module>, Vec<&Module>) = modules
+        .iter()
+        .partition(|module| module.name.starts_with("kube"));
+    for queue in [first, rest] {
+        let next = AtomicUsize::new(0);
+        let work = || {
+            std::iter::from_fn(|| queue.get(next.fetch_add(1, Ordering::Relaxed)))
+                .try_for_each(|module| ensure_module(module, progress).map(drop))
+        };
+        in_parallel(work, work)?;
+    }
+    Ok(())
+}
+
 /// Builds `modules` into one directory, and returns it with the digest of their inputs.
 fn assemble(name: &str, modules: &[&Module], progress: &Progress) -> Result<(PathBuf, String)> {
-    host_packages::ensure(progress)?;
-    let (cache, compiler) = (Cache::open()?, build::Compiler::find()?);
-    let ensure_module = |module: &Module| -> Result<_> {
-        let key = build::key(module, &compiler)?;
-        let kind = format!("tool-modules/{}", module.name);
-        let dir = cache.ensure(&kind, &key, progress, |dir| {
-            build::module(module, dir, progress)
-        })?;
-        Ok((key, dir))
-    };
-    // Two queues keep the cores busy while one downloads or links. Binaries that share packages stay in
-    // one queue, so those packages are not compiled twice.
-    let build_queue = |shared: bool| {
-        modules
-            .iter()
-            .filter(|module| (module.source == catalogue::SHARED_SOURCE) == shared)
-            .try_for_each(|module| ensure_module(module).map(drop))
-    };
-    in_parallel(|| build_queue(true), || build_queue(false))?;
+    build_all(modules, progress)?;
     let mut key = KeyBuilder::default();
     let mut dirs = Vec::new();
     for module in modules {
-        let (module_key, dir) = ensure_module(module)?;
+        let (module_key, dir) = ensure_module(module, progress)?;
         key = key.input(module.name, module_key.to_string());
         dirs.push(dir);
     }
     let digest = key.digest();
     let key = KeyBuilder::default().input(name, &digest).key();
-    let root = cache.ensure(name, &key, progress, |dir| {
+    let root = Cache::open()?.ensure(name, &key, progress, |dir| {
         dirs.iter().try_for_each(|module| link_tree(module, dir))
     })?;
     Ok((root, digest))

@@ -42,6 +42,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 pub struct UpOptions {
     /// Name of the infrastructure. Different names can run side by side.
     pub name: String,
+    /// The Kubernetes release of the infrastructure and of its node image.
+    pub release: Release,
     /// Number of hosts.
     pub hosts: u8,
     /// Number of fake hosts beside real ones. They have [`crate::real_hosts::FAKE_HOST`] as a label and a taint.
@@ -67,6 +69,7 @@ impl UpOptions {
     pub fn new(real: Option<RealHostOptions>) -> Self {
         Self {
             name: "infra".to_owned(),
+            release: Release::Current,
             // Real hosts cost CPU time, and two are enough for a live migration.
             hosts: if real.is_some() { 2 } else { 4 },
             extra_fake_hosts: 0,
@@ -276,12 +279,13 @@ pub fn prepare(options: UpOptions, progress: &Progress) -> anyhow::Result<Runner
         .site
         .as_deref()
         .map_or_else(|| Ok(Site::default()), Site::load)?;
-    let tools = tools::ensure(progress)?;
+    host_packages::ensure(progress)?;
+    let tools = tools::ensure_for(options.release, progress)?;
     let built = |release, enabled: bool| {
         let built = enabled.then(|| node_image::ensure(release, progress));
         built.transpose()
     };
-    let mut image = built(Release::Current, !options.fake_vms)?;
+    let mut image = built(options.release, !options.fake_vms)?;
     let next_image = built(Release::Next, !options.fake_vms && options.upgrades)?;
     let mut host_image = None;
     if let (Some(_), Some(image)) = (&options.real, &mut image) {
@@ -307,6 +311,7 @@ pub fn prepare(options: UpOptions, progress: &Progress) -> anyhow::Result<Runner
         .transpose()?;
     let desired = RunnerOptions {
         name: options.name,
+        release: options.release,
         hosts: options.hosts,
         extra_fake_hosts: options.extra_fake_hosts,
         fake_vms: options.fake_vms,

@@ -1,10 +1,10 @@
+// KubeVirt for real hosts, with the dependencies that it pins itself.
 // Update with `go mod tidy -e`: virt-launcher is built without libnbd, whose module is not available everywhere.
 module guestcluster.dev/hack/tools/kubevirt
 
 go 1.26.0
 
 tool (
-	guestcluster.dev/hack/tools/kubevirt/objects
 	kubevirt.io/kubevirt/cmd/virt-api
 	kubevirt.io/kubevirt/cmd/virt-chroot
 	kubevirt.io/kubevirt/cmd/virt-controller

@@ -60,7 +60,7 @@ impl<'a> Cluster<'a> {
     /// Builds a minimal manifest with `extra` merged into its spec.
     pub fn manifest(&self, workers: u32, extra: &serde_json::Value) -> anyhow::Result<String> {
         let mut spec = serde_json::json!({
-            "version": "v1.36.3",
+            "version": self.env.release().version(),
             "image": { "registry": self.env.image()? },
             "workers": [{ "name": "general", "replicas": workers }],
         });

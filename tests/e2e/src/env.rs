@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use guestcluster_infra::faults::{Fault, Target};
+use guestcluster_infra::tools::Release;
 use guestcluster_infra::up::Infra;
 use guestcluster_shell::client::connect;
 use kube::config::Kubeconfig;
@@ -104,6 +105,12 @@ impl TestEnv {
         let output = self.infra()?.machine_exec(target, argv).await?;
         anyhow::ensure!(output.code == Some(0), "{argv:?}: {}", output.stderr);
         Ok(output.stdout)
+    }
+
+    /// Returns the Kubernetes release of [`Self::image`].
+    pub fn release(&self) -> Release {
+        self.infra()
+            .map_or(Release::Current, |infra| infra.options().release)
     }
 
     /// Returns the node image, for `spec.image.registry`.

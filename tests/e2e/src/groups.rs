@@ -31,7 +31,7 @@ pub fn all() -> Vec<Group> {
         Group::new("install", crate::install::scenarios).installs_operator(),
         Group::new("smoke", crate::smoke::scenarios)
             .installs_operator()
-            .prepare(crate::smoke::prepare)
+            .prebuilt(guestcluster_infra::servers::mirror::install_components)
             .timeout(20),
         Group::new("compat", crate::compat::scenarios)
             .installs_operator()

@@ -10,6 +10,7 @@ use guestcluster_e2e::env::{Backend, TestEnv};
 use guestcluster_e2e::suite::{self, Group, Outcome};
 use guestcluster_infra::progress::Progress;
 use guestcluster_infra::real_hosts::RealHostOptions;
+use guestcluster_infra::tools::{self, Release};
 use guestcluster_infra::up::{Infra, UpOptions, down, up};
 
 /// Runs groups of end-to-end scenarios and ends with `N passed, N failed, N skipped`.
@@ -41,6 +42,9 @@ struct Arguments {
     /// Reuse a group's dedicated infrastructure (INFRA-own) and leave it up, for debugging.
     #[arg(long)]
     keep: bool,
+    /// Run the group `smoke` on the Kubernetes and Helm of the other groups, instead of conda-forge's.
+    #[arg(long)]
+    from_source: bool,
     #[command(flatten)]
     real: RealHostOptions,
     /// The infrastructure whose network namespace this process is in, and the group to run there.
@@ -106,6 +110,12 @@ async fn run_locally(
     let mut dedicated = group.dedicated(shared);
     if let Some(real) = dedicated.as_mut().and_then(|options| options.real.as_mut()) {
         real.clone_from(&arguments.real);
+    }
+    if let Some((options, build)) = dedicated.as_mut().zip(group.prebuilt) {
+        options.release = Release::quickest(arguments.from_source, &Progress::detect());
+        // KubeVirt goes first, because the node's programs reuse its packages.
+        tools::ensure_for(options.release, &Progress::detect())?;
+        build(options.release, &Progress::detect())?;
     }
     match dedicated {
         None => enter(group, shared).await,

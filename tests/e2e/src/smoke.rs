@@ -2,12 +2,8 @@
 //!
 //! It must pass on a busy machine. Timeouts only detect hangs, and nothing asserts on speed.
 
-use std::path::Path;
-
 use anyhow::Context as _;
-use guestcluster_infra::progress::Progress;
-use guestcluster_infra::servers::mirror::{self, Mirror};
-use guestcluster_infra::tools::KUBERNETES_VERSION;
+use guestcluster_infra::servers::mirror::Mirror;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use serde_json::json;
@@ -35,11 +31,6 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(bridge::smoke::capk_provider, faults),
         scenario!(sequences::generated_sequences, faults),
     ]
-}
-
-/// Prepares a mirror with the node image's own binaries.
-pub fn prepare(_project: &Path, progress: &Progress) -> anyhow::Result<()> {
-    mirror::install(&[KUBERNETES_VERSION], progress)
 }
 
 const fn cluster(env: &TestEnv) -> Cluster<'_> {
@@ -104,6 +95,9 @@ async fn replace(env: &TestEnv) -> anyhow::Result<()> {
     cluster.wait_until_healthy(3, 1).await?;
     let requests = prober.stop().await?;
     cluster.ensure_kubelet_access().await?;
+    // An older kubeadm's API server needs no binding, but the next upgrade's does.
+    let binding = "get clusterrolebinding kubeadm:apiserver-kubelet-client";
+    crate::security::guest_kubectl(&cluster, binding, "").await?;
     let writes = mark.writes(env)?;
     for (member, pod, machine) in &old {
         // The operator patches a launcher Pod only to change its endpoint label.
@@ -150,8 +144,8 @@ async fn delete(env: &TestEnv) -> anyhow::Result<()> {
 
 /// A second, smaller guest is hardened and has a baked image.
 async fn bake_and_harden(env: &TestEnv) -> anyhow::Result<()> {
-    let mirror = Mirror::start()?;
-    mirror.publish(KUBERNETES_VERSION).await?;
+    let mirror = Mirror::start_with(env.release())?;
+    mirror.publish(env.release().version()).await?;
     baking::install(env, &mirror, &baking::node::site()).await?;
     let spec = json!({ "image": null, "security": { "hardened": true } });
     let cluster = backup::guest_with(env, spec).await?;

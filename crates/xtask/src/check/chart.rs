@@ -45,7 +45,7 @@ const INVALID_VALUES: &[&str] = &[
 
 /// Runs the checks with the Helm that the local infrastructure uses.
 pub fn check(project: &Project) -> Result<()> {
-    let helm = tools::ensure(&Progress::detect())?.binaries.path("helm");
+    let helm = tools::ensure_packaging(&Progress::detect())?.helm;
     process::quiet(
         Command::new(&helm)
             .args(["lint", "--strict"])

@@ -93,7 +93,8 @@ const LAYERS: &[Layer] = &[
     with_io("testkit", &["api", "foreign", "pki", "planner"]),
     with_io("planner-tests", &["api", "capacity", "planner"]),
     with_io("envtest", &["api", "capacity", "placement", "planner"]),
-    with_io("infra", &["api", "foreign"]),
+    with_io("preflight", &[]),
+    with_io("infra", &["api", "foreign", "preflight"]),
     with_io("fake-guest", &["api", "infra", "pki"]),
     with_io(
         "e2e",

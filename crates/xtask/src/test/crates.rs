@@ -27,6 +27,9 @@ const SEED: &str = "PROPTEST_RNG_SEED";
 /// Runs both passes side by side: the first computes, and the second often waits for its servers.
 pub fn run(project: &Project, mut ignored: Tally, full: bool, log: Option<&File>) -> Result<Tally> {
     process::announce("tests of all crates");
+    if host_packages::require_root("run tests").is_ok() {
+        host_packages::ensure(&Progress::detect())?;
+    }
     let mut second = project.cargo();
     let (mut provided, mut names) = (Vec::new(), Vec::new());
     for need in ignored.needs() {
@@ -159,14 +162,10 @@ fn kubeadm(minor: &str, progress: &Progress) -> Result<PathBuf> {
 /// A script that runs the node image's cloud-init. Installed on the host, the package would
 /// reconfigure the host at its next boot.
 fn cloud_init(progress: &Progress) -> Result<PathBuf> {
-    let image = node_image::ensure(tools::Release::Current, progress)?;
-    let node_image::ImageFormat::Layers(layers) = image.format else {
-        anyhow::bail!("the node image has no root directory");
-    };
     let script = format!(
         "#!/bin/sh\nPYTHONPATH='{0}/usr/lib/python3/dist-packages' \
          exec '{0}/usr/bin/python3' -B '{0}/usr/bin/cloud-init' \"$@\"\n",
-        layers.base.display()
+        node_image::debian_root(progress)?.display()
     );
     let key = KeyBuilder::default().input("script", &script).key();
     let dir = Cache::open()?.ensure("cloud-init", &key, progress, |dir| {

@@ -74,6 +74,7 @@ pub(super) fn ensure(cache: &Cache, progress: &Progress) -> Result<Debian> {
         .key();
     let dir = cache.ensure("debian", &key, progress, |dir| {
         host_packages::require_root("build a Debian root")?;
+        host_packages::ensure(progress)?;
         build(dir, progress)
     })?;
     let file = dir.join("packages");

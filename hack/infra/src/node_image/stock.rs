@@ -80,10 +80,10 @@ pub(crate) fn reference() -> String {
 }
 
 /// Returns a directory with GitHub's paths, the repositories `debian` and `packages`, and `busybox` to serve them.
-pub(crate) fn components(progress: &Progress) -> Result<PathBuf> {
+pub(crate) fn components(release: Release, progress: &Progress) -> Result<PathBuf> {
     let (cache, script) = (Cache::open()?, script("components.sh"));
     let (binaries, debian) = (
-        tools::ensure_node(Release::Current, progress)?,
+        tools::ensure_node(release, progress)?,
         debian::ensure(&cache, progress)?,
     );
     let key = KeyBuilder::default()

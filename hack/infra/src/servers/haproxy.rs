@@ -11,6 +11,7 @@ use crate::addresses::ROUTER;
 use crate::build_command::{child_command, run};
 use crate::node_image::stock;
 use crate::progress::Progress;
+use crate::tools::Release;
 
 /// A running HAProxy. It ends on drop, or with the thread that started it.
 pub struct Haproxy {
@@ -24,7 +25,7 @@ impl Haproxy {
         let root = tempfile::tempdir()?;
         let unpack = r#"for file in haproxy.deb lib*.deb; do dpkg-deb -x "$file" "$0"; done"#;
         run(Command::new("sh")
-            .current_dir(stock::components(&Progress::detect())?.join("packages"))
+            .current_dir(stock::components(Release::Current, &Progress::detect())?.join("packages"))
             .args(["-ec", unpack])
             .arg(root.path()))?;
         let libraries = root.path().join("usr/lib/x86_64-linux-gnu");

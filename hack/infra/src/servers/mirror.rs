@@ -14,16 +14,22 @@ use crate::addresses::ROUTER;
 use crate::build_command::child_command;
 use crate::node_image::stock::{self, COMPONENT_VERSION};
 use crate::progress::Progress;
+use crate::tools::Release;
 
 const PORT: u16 = 5001;
 
 /// Builds or downloads what a mirror of these Kubernetes versions needs.
 pub fn install(versions: &[&str], progress: &Progress) -> Result<()> {
-    registry::install(progress)?;
-    stock::components(progress)?;
+    install_components(Release::Current, progress)?;
     versions
         .iter()
         .try_for_each(|version| crate::tools::ensure_release(version, progress).map(drop))
+}
+
+/// Builds or downloads what a mirror needs besides Kubernetes, with the runtime of `release`'s nodes.
+pub fn install_components(release: Release, progress: &Progress) -> Result<()> {
+    registry::install(progress)?;
+    stock::components(release, progress).map(drop)
 }
 
 /// A file server and a registry on the router. Dropping it stops both.
@@ -35,7 +41,12 @@ pub struct Mirror {
 impl Mirror {
     /// Starts a mirror without any Kubernetes release, inside the infrastructure's network.
     pub fn start() -> Result<Self> {
-        let components = stock::components(&Progress::detect())?;
+        Self::start_with(Release::Current)
+    }
+
+    /// Like [`Self::start`], with the runtime of `release`'s nodes.
+    pub fn start_with(release: Release) -> Result<Self> {
+        let components = stock::components(release, &Progress::detect())?;
         let mut httpd = child_command(components.join("busybox"));
         httpd.args(["httpd", "-f", "-p", &format!("{ROUTER}:{PORT}")]);
         let mut files = Process::start(&mut httpd, ROUTER, &[("index.html", "")])?;

@@ -4,59 +4,33 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Error, Result};
+use guestcluster_preflight::check_go;
 
 use super::catalogue::{Binary, Module};
+use super::common;
 use super::crds::CrdSource;
 use crate::build_command::{child_command, run};
 use crate::cache::{Key, KeyBuilder};
+use crate::conda;
 use crate::progress::{Progress, mebibytes};
-
-/// The oldest Go release that the modules accept, as (major, minor, patch).
-const MIN_GO_VERSION: (u32, u32, u32) = (1, 26, 6);
 
 /// Flags for every build; Go reuses a compiled package only if they match.
 ///
 /// The tags select Go's own host and user lookups, because libc's cannot be linked statically. DWARF is not
 /// generated because the linker strips it anyway. Inlining takes a quarter of the compile time, so only
 /// the standard library keeps it.
-pub(super) const GOFLAGS: &str =
+const GOFLAGS: &str =
     "-mod=readonly -tags=netgo,osusergo '-gcflags=all=-dwarf=false -l' -gcflags=std=-dwarf=false";
 
-/// The Go compiler of the host.
-pub(super) struct Compiler {
-    /// Output of `go version`.
-    version: String,
-}
-
-impl Compiler {
-    /// Fails if Go is missing or too old.
-    pub(super) fn find() -> Result<Self> {
-        let (major, minor, patch) = MIN_GO_VERSION;
-        let advice = format!(
-            "install Go {major}.{minor}.{patch} or later from https://go.dev/doc/install, and add \
-             its bin directory to PATH, also under sudo"
-        );
-        let version = run(child_command("go").arg("version"))
-            .with_context(|| format!("cannot run Go, which builds the tools; {advice}"))?;
-        ensure!(
-            parse_go_version(&version) >= Some(MIN_GO_VERSION),
-            "cannot build the tools with {}; {advice}",
-            version.trim()
-        );
-        Ok(Self { version })
-    }
-}
-
-/// Reads the release from "go version go1.26.8 linux/amd64".
-fn parse_go_version(version: &str) -> Option<(u32, u32, u32)> {
-    let mut numbers = version
-        .split_whitespace()
-        .nth(2)?
-        .strip_prefix("go")?
-        .split(['.', '-']);
-    let mut next = || numbers.next()?.parse::<u32>().ok();
-    Some((next()?, next()?, next()?))
+/// Returns the value of `GOFLAGS`.
+fn flags(module: &Module) -> String {
+    let patterns = common::UNOPTIMISED
+        .iter()
+        .filter(|_| common::SOURCES.contains(&module.source));
+    patterns.fold(GOFLAGS.to_owned(), |flags, pattern| {
+        format!("{flags} '-gcflags={pattern}=-dwarf=false -l -N'")
+    })
 }
 
 /// Returns the directory of a Go module in this checkout.
@@ -66,9 +40,12 @@ pub(super) fn module_dir(name: &str) -> PathBuf {
         .join(name)
 }
 
-/// Returns the module's cache key.
-pub(super) fn key(module: &Module, compiler: &Compiler) -> Result<Key> {
-    let mut key = KeyBuilder::default().input("compiler", &compiler.version);
+/// Returns the module's cache key. It leaves out the compiler, so that a full cache needs none.
+pub(super) fn key(module: &Module) -> Result<Key> {
+    if let Some(packages) = module.prebuilt {
+        return Ok(KeyBuilder::default().input("packages", packages).key());
+    }
+    let mut key = KeyBuilder::default().input("flags", flags(module));
     for file in sources(&module_dir(module.source))? {
         let text = fs::read(&file).with_context(|| format!("read {}", file.display()))?;
         key = key.input(
@@ -102,6 +79,15 @@ fn sources(dir: &Path) -> Result<Vec<PathBuf>> {
 pub(super) fn module(module: &Module, dir: &Path, progress: &Progress) -> Result<()> {
     let bin = dir.join("bin");
     fs::create_dir(&bin)?;
+    if let Some(packages) = module.prebuilt {
+        let step = progress.step(format!("install {packages} from conda-forge"));
+        let names: Vec<_> = module.binaries.iter().map(|binary| binary.name).collect();
+        conda::install(packages, &names, &bin)
+            .context("to compile them instead, pass --from-source")?;
+        step.done("");
+        return Ok(());
+    }
+    check_go().map_err(Error::msg)?;
     for binary in module.binaries {
         let step = progress.step(format!("build {} ({})", binary.name, module.name));
         let target = bin.join(binary.name);
@@ -142,6 +128,7 @@ pub(super) fn download(module: &Module, path: &str) -> Result<PathBuf> {
     struct Download {
         dir: PathBuf,
     }
+    check_go().map_err(Error::msg)?;
     let output = run(go(module).args(["mod", "download", "-json", path]))?;
     let download: Download = serde_json::from_str(&output)
         .with_context(|| format!("parse `go mod download` output for {path}"))?;
@@ -174,7 +161,7 @@ fn environment<'a>(command: &'a mut Command, module: &Module) -> &'a mut Command
     command
         .current_dir(module_dir(module.source))
         .env("CGO_ENABLED", if module.cgo { "1" } else { "0" })
-        .env("GOFLAGS", GOFLAGS)
+        .env("GOFLAGS", flags(module))
         // Trade memory for less garbage collection in the compiler and linker.
         .env("GOGC", "400")
         .env("GOMEMLIMIT", "2GiB")
@@ -202,17 +189,9 @@ fn arguments(module: &Module, binary: &Binary) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use guestcluster_preflight::{MIN_GO_VERSION, parse_go_version};
 
-    #[test]
-    fn parses_go_version() {
-        assert_eq!(
-            parse_go_version("go version go1.26.8 linux/amd64\n"),
-            Some((1, 26, 8))
-        );
-        assert_eq!(parse_go_version("go version go1.27rc1 linux/amd64"), None);
-        assert_eq!(parse_go_version("gopher"), None);
-    }
+    use super::*;
 
     #[test]
     fn minimum_go_version_is_the_highest_of_the_modules() {
@@ -228,11 +207,8 @@ mod tests {
     #[test]
     fn sets_version_and_static_link_flags() {
         let module = Module {
-            name: "m",
-            source: "m",
             cgo: true,
-            binaries: &[],
-            crds: None,
+            ..Module::plain("m", &[])
         };
         let binary = Binary {
             name: "p",

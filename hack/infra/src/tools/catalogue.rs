@@ -1,11 +1,15 @@
 //! The pinned versions, and the binaries built from each Go module.
 
+use super::common;
 use super::crds::{self, CrdSource};
+use crate::progress::Progress;
 
 /// The Kubernetes version of the infrastructure and the default node image.
 pub const KUBERNETES_VERSION: &str = "v1.36.3";
 /// The version of Kubernetes that guests are upgraded to.
 pub const NEXT_KUBERNETES_VERSION: &str = "v1.37.2";
+/// The Kubernetes version of [`Release::Prebuilt`].
+pub const PREBUILT_KUBERNETES_VERSION: &str = "v1.34.3";
 /// The version of KubeVirt.
 pub const KUBEVIRT_VERSION: &str = "v1.8.4";
 /// The version of etcd.
@@ -25,19 +29,35 @@ pub(crate) const METALLB_VERSION: &str = "v0.16.2";
 /// The version of Helm.
 pub const HELM_VERSION: &str = "v4.2.4";
 
-/// A Kubernetes minor with a node image. Upgrade tests need two consecutive minors.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A Kubernetes release with a node image. Upgrade tests need two consecutive minors.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Release {
-    /// The minor that the infrastructure runs.
+    /// An older minor that need not be compiled, for the demo and the group `smoke`.
+    Prebuilt,
+    /// The minor that the infrastructure otherwise runs.
+    #[default]
     Current,
     /// The minor after it.
     Next,
 }
 
 impl Release {
+    /// Returns the release that is soonest ready, and says so if that is not the usual one.
+    pub fn quickest(from_source: bool, progress: &Progress) -> Self {
+        if from_source || !crate::conda::is_available() {
+            return Self::Current;
+        }
+        progress.note(&format!(
+            "Using Kubernetes {PREBUILT_KUBERNETES_VERSION} and Helm from conda-forge; \
+             --from-source compiles {KUBERNETES_VERSION} instead."
+        ));
+        Self::Prebuilt
+    }
+
     /// Returns the version, with the `v` prefix.
     pub fn version(self) -> &'static str {
         match self {
+            Self::Prebuilt => PREBUILT_KUBERNETES_VERSION,
             Self::Current => KUBERNETES_VERSION,
             Self::Next => NEXT_KUBERNETES_VERSION,
         }
@@ -46,31 +66,40 @@ impl Release {
     /// Returns the release that guests upgrade from.
     pub fn previous(self) -> Option<Self> {
         match self {
-            Self::Current => None,
+            Self::Prebuilt | Self::Current => None,
             Self::Next => Some(Self::Current),
         }
     }
 
     /// Returns the modules that provide a node's binaries.
-    pub(super) fn node_modules(self) -> [&'static Module; 7] {
-        let [kubernetes, etcd, coredns] = match self {
+    pub(super) fn node_modules(self) -> Vec<&'static Module> {
+        let control_plane = match self {
+            Self::Prebuilt => [&PREBUILT_KUBERNETES, &common::ETCD, &common::COREDNS],
             Self::Current => [&KUBERNETES, &ETCD, &COREDNS],
             Self::Next => [&NEXT_KUBERNETES, &NEXT_ETCD, &NEXT_COREDNS],
         };
-        [
-            kubernetes,
-            etcd,
-            &CONTAINERD,
-            coredns,
-            &FLANNEL,
-            &CRI_TOOLS,
-            &PAUSE,
-        ]
+        let runtime = match self {
+            Self::Prebuilt => [&common::CONTAINERD, &common::FLANNEL, &common::CRICTL],
+            Self::Current | Self::Next => [&CONTAINERD, &FLANNEL, &CRI_TOOLS],
+        };
+        [&control_plane[..], &runtime, &[&PAUSE]].concat()
+    }
+
+    /// Returns the modules of an infrastructure of this release, which crate tests use too.
+    pub(super) fn infrastructure_modules(self) -> Vec<&'static Module> {
+        let own = match self {
+            Self::Prebuilt => [self.node_modules(), vec![&PREBUILT_HELM]].concat(),
+            Self::Current | Self::Next => {
+                vec![&KUBERNETES, &ETCD, &COREDNS, &HELM, &common::CONTAINERD]
+            }
+        };
+        let crds = [&common::CDI_CRDS, &crds::CLUSTER_API, &crds::CAPK];
+        [&[&common::KUBEVIRT][..], &own, &crds].concat()
     }
 }
 
 /// The Go module that pins Kubernetes and the clients that reuse its compiled packages.
-pub(super) const SHARED_SOURCE: &str = "kubernetes";
+const SHARED_SOURCE: &str = "kubernetes";
 
 /// A set of binaries and CRDs that is built and cached together.
 pub(super) struct Module {
@@ -84,6 +113,8 @@ pub(super) struct Module {
     pub(super) binaries: &'static [Binary],
     /// The CRDs that the module provides.
     pub(super) crds: Option<CrdSource>,
+    /// The packages of conda-forge that have the binaries, which are then not compiled.
+    pub(super) prebuilt: Option<&'static str>,
 }
 
 impl Module {
@@ -95,6 +126,7 @@ impl Module {
             cgo: false,
             binaries,
             crds: None,
+            prebuilt: None,
         }
     }
 
@@ -168,6 +200,16 @@ pub(super) const fn etcd() -> [Binary; 3] {
     ]
 }
 
+const PREBUILT_KUBERNETES: Module = Module {
+    prebuilt: Some("kubernetes-server=1.34.3 kubernetes-node=1.34.3 kubernetes-client=1.34.3"),
+    ..Module::plain("kubernetes-prebuilt", &kubernetes(&[]))
+};
+
+const PREBUILT_HELM: Module = Module {
+    prebuilt: Some("kubernetes-helm=4.2.0"),
+    ..Module::plain("helm-prebuilt", HELM.binaries)
+};
+
 const KUBERNETES: Module = Module::plain(
     "kubernetes",
     &kubernetes(&[
@@ -192,7 +234,7 @@ pub(super) const NEXT_KUBERNETES: Module = Module::plain(
     ]),
 );
 
-const ETCD: Module = Module::plain("etcd", &etcd());
+pub(super) const ETCD: Module = Module::plain("etcd", &etcd());
 pub(super) const NEXT_ETCD: Module = Module::plain("etcd-next", &etcd());
 
 const COREDNS: Module = Module::shared(
@@ -205,21 +247,6 @@ const COREDNS: Module = Module::shared(
 const NEXT_COREDNS: Module = Module::plain(
     "coredns-next",
     &[binary("coredns", "github.com/coredns/coredns")],
-);
-
-pub(super) const KUBEVIRT: Module = Module::plain(
-    "kubevirt",
-    &[
-        binary("virt-api", "kubevirt.io/kubevirt/cmd/virt-api"),
-        binary(
-            "virt-controller",
-            "kubevirt.io/kubevirt/cmd/virt-controller",
-        ),
-        binary(
-            "kubevirt-objects",
-            "guestcluster.dev/hack/tools/kubevirt/objects",
-        ),
-    ],
 );
 
 pub(super) const CSI: Module = Module::plain(
@@ -283,7 +310,7 @@ const CONTAINERD_VARIABLES: Variables = &[(
     CONTAINERD_VERSION,
 )];
 
-const CONTAINERD: Module = Module::plain(
+pub(super) const CONTAINERD: Module = Module::plain(
     "containerd",
     &[
         versioned(
@@ -304,19 +331,19 @@ const CONTAINERD: Module = Module::plain(
     ],
 );
 
-const FLANNEL: Module = Module {
-    name: "flannel",
-    source: SHARED_SOURCE,
+pub(super) const FLANNEL: Module = Module {
     cgo: true,
-    binaries: &[versioned(
-        "flanneld",
-        "github.com/flannel-io/flannel",
-        &[(
-            "github.com/flannel-io/flannel/pkg/version.Version",
-            FLANNEL_VERSION,
+    ..Module::shared(
+        "flannel",
+        &[versioned(
+            "flanneld",
+            "github.com/flannel-io/flannel",
+            &[(
+                "github.com/flannel-io/flannel/pkg/version.Version",
+                FLANNEL_VERSION,
+            )],
         )],
-    )],
-    crds: None,
+    )
 };
 
 const CRI_TOOLS: Module = Module::shared(
@@ -337,144 +364,13 @@ const HELM: Module = Module::shared(
     )],
 );
 
-const CDI_CRDS: Module = Module {
-    name: "cdi-crds",
-    source: "cdi-crds",
-    cgo: false,
-    binaries: &[binary(
-        "controller-gen",
-        "sigs.k8s.io/controller-tools/cmd/controller-gen",
-    )],
-    crds: Some(CrdSource::Generated(
-        "kubevirt.io/containerized-data-importer-api/pkg/apis/core/v1beta1",
-    )),
-};
-
 const PAUSE: Module = Module::plain(
     "pause",
     &[binary("pause", "guestcluster.dev/hack/tools/pause")],
 );
 
-/// The infrastructure's modules, largest first so that a lack of disk or memory shows early.
-pub(super) const INFRASTRUCTURE: &[&Module] = &[
-    &KUBERNETES,
-    &KUBEVIRT,
-    &ETCD,
-    &CONTAINERD,
-    &COREDNS,
-    &FLANNEL,
-    &CRI_TOOLS,
-    &HELM,
-    &CDI_CRDS,
-    &crds::CLUSTER_API,
-    &crds::CAPK,
-    &PAUSE,
-];
-
 /// The modules needed to generate the clusterctl components file.
 pub(super) const PACKAGING: &[&Module] = &[&HELM, &crds::CAPK];
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::tools::build::module_dir;
-
-    const RELEASES: [Release; 2] = [Release::Current, Release::Next];
-
-    fn pins(module: &str) -> String {
-        std::fs::read_to_string(module_dir(module).join("go.mod")).unwrap()
-    }
-
-    fn sets() -> Vec<Vec<&'static Module>> {
-        let nodes = RELEASES.map(|release| release.node_modules().to_vec());
-        [INFRASTRUCTURE.to_vec(), vec![&CSI, &SNAPSHOTTER, &METALLB]]
-            .into_iter()
-            .chain(nodes)
-            .collect()
-    }
-
-    #[test]
-    fn versions_match_go_mod() {
-        for (module, path, version) in [
-            ("kubernetes", "k8s.io/kubernetes", KUBERNETES_VERSION),
-            (
-                "kubernetes-next",
-                "k8s.io/kubernetes",
-                NEXT_KUBERNETES_VERSION,
-            ),
-            ("conformance", "k8s.io/kubernetes", KUBERNETES_VERSION),
-            ("kubevirt", "kubevirt.io/kubevirt", KUBEVIRT_VERSION),
-            ("metallb", "go.universe.tf/metallb", METALLB_VERSION),
-            ("etcd", "go.etcd.io/etcd/server/v3", ETCD_VERSION),
-            ("etcd-next", "go.etcd.io/etcd/server/v3", NEXT_ETCD_VERSION),
-            (
-                "containerd",
-                "github.com/containerd/containerd/v2",
-                CONTAINERD_VERSION,
-            ),
-            (SHARED_SOURCE, "github.com/coredns/coredns", COREDNS_VERSION),
-            (
-                "coredns-next",
-                "github.com/coredns/coredns",
-                NEXT_COREDNS_VERSION,
-            ),
-            (
-                SHARED_SOURCE,
-                "github.com/flannel-io/flannel",
-                FLANNEL_VERSION,
-            ),
-            (SHARED_SOURCE, "helm.sh/helm/v4", HELM_VERSION),
-            (SHARED_SOURCE, "sigs.k8s.io/cri-tools", "v1.36.0"),
-        ] {
-            assert!(
-                pins(module).contains(&format!("{path} {version}")),
-                "{module} pins a different version of {path}"
-            );
-        }
-    }
-
-    #[test]
-    fn binaries_are_pinned_as_tools() {
-        for module in sets().concat() {
-            let pins = pins(module.source);
-            for binary in module
-                .binaries
-                .iter()
-                .filter(|binary| binary.name != "pause")
-            {
-                assert!(
-                    pins.contains(binary.package),
-                    "{} does not name {}",
-                    module.name,
-                    binary.package
-                );
-            }
-        }
-    }
-
-    #[test]
-    fn binary_names_are_unique() {
-        for set in sets() {
-            let mut names: Vec<&str> = set
-                .iter()
-                .flat_map(|module| module.binaries)
-                .map(|binary| binary.name)
-                .collect();
-            let count = names.len();
-            names.sort_unstable();
-            names.dedup();
-            assert_eq!(names.len(), count);
-        }
-    }
-
-    #[test]
-    fn linked_minor_matches_version() {
-        for release in RELEASES {
-            let [kubernetes, ..] = release.node_modules();
-            for binary in kubernetes.binaries {
-                let (_, minor) = binary.variables[2];
-                assert!(release.version().starts_with(&format!("v1.{minor}.")));
-            }
-        }
-    }
-}
+mod tests;

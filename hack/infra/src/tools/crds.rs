@@ -33,11 +33,8 @@ const fn crd_module(
     dirs: &'static [&'static str],
 ) -> Module {
     Module {
-        name,
-        source: name,
-        cgo: false,
-        binaries: &[],
         crds: Some(CrdSource::Published { module, dirs }),
+        ..Module::plain(name, &[])
     }
 }
 

@@ -5,12 +5,14 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
-use super::build::{self, Compiler};
-use super::catalogue::{KUBEVIRT, KUBEVIRT_VERSION};
+use super::build;
+use super::catalogue::{KUBEVIRT_VERSION, Module};
 use crate::build_command::{child_command, run};
 use crate::cache::{Cache, KeyBuilder, remove_dir_if_exists};
 use crate::progress::Progress;
 
+/// Has the dependencies that KubeVirt itself pins.
+const KUBEVIRT: Module = Module::plain("kubevirt", &[]);
 const MODULE: &str = "kubevirt.io/kubevirt";
 const COMMANDS: [&str; 10] = [
     "virt-api",
@@ -43,13 +45,9 @@ pub(crate) fn ensure_kubevirt(patch: &Path, progress: &Progress) -> Result<PathB
     probe.args(["--net", "ip", "link", "add", "probe", "type", "dummy"]);
     let kernel = run(&mut probe).map_or("no-dummy-links", |_| "");
     let key = KeyBuilder::default()
-        .input(
-            "module",
-            build::key(&KUBEVIRT, &Compiler::find()?)?.to_string(),
-        )
+        .input("module", build::key(&KUBEVIRT)?.to_string())
         .input("patch", fs::read(patch)?)
         .input("kernel", kernel)
-        .input("flags", build::GOFLAGS)
         .input("recipe", include_str!("kubevirt.rs"))
         .key();
     Cache::open()?.ensure("kubevirt", &key, progress, |dir| {

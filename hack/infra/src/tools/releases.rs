@@ -30,6 +30,9 @@ const ETCD_3_5: Module = Module::plain("etcd-3.5", &etcd());
 
 /// Returns a node's binaries, with the Kubernetes of `version` and the minor of etcd that goes with it.
 pub fn ensure_release(version: &str, progress: &Progress) -> Result<Binaries> {
+    if version == Release::Prebuilt.version() {
+        return ensure_node(Release::Prebuilt, progress);
+    }
     let built = |modules: &[&Module]| {
         assemble("releases", modules, progress).map(|(root, _)| root.join("bin"))
     };

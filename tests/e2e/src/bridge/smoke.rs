@@ -7,7 +7,6 @@ mod user_data;
 
 use anyhow::Context as _;
 use guestcluster_api::labels::CAPI_CLUSTER;
-use guestcluster_infra::tools::KUBERNETES_VERSION;
 use serde_json::{Value, json};
 
 use super::manifests::Template;
@@ -27,7 +26,7 @@ pub(crate) async fn capk_provider(env: &TestEnv) -> anyhow::Result<()> {
     let template = Template {
         namespace: NAME,
         name: NAME,
-        version: KUBERNETES_VERSION,
+        version: env.release().version(),
         image: &image,
         explicit_defaults: false,
         external_namespace: None,

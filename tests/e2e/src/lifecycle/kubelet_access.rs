@@ -1,6 +1,7 @@
 //! Checks that the guest's API servers can reach its kubelets.
 
 use anyhow::Context as _;
+use guestcluster_infra::tools::Release;
 use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
 use kube::Api;
 use kube::api::DeleteParams;
@@ -12,9 +13,11 @@ impl Cluster<'_> {
     /// Deletes the binding that guests created before v1.35.5 or v1.36.1 lack.
     pub(crate) async fn revoke_kubelet_access(&self) -> anyhow::Result<()> {
         let bindings = Api::<ClusterRoleBinding>::all(self.guest().await?);
-        bindings
-            .delete("kubeadm:apiserver-kubelet-client", &DeleteParams::default())
-            .await?;
+        let name = "kubeadm:apiserver-kubelet-client";
+        // The prebuilt kubeadm creates none, but the operator does for a join.
+        if self.env.release() != Release::Prebuilt || bindings.get_opt(name).await?.is_some() {
+            bindings.delete(name, &DeleteParams::default()).await?;
+        }
         Ok(())
     }
 

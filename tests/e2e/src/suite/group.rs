@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use guestcluster_infra::progress::Progress;
-use guestcluster_infra::tools::{ensure_cluster_api, ensure_policy_engine};
+use guestcluster_infra::tools::{Release, ensure_cluster_api, ensure_policy_engine};
 use guestcluster_infra::up::UpOptions;
 
 use super::{Needs, Scenario};
@@ -12,10 +12,15 @@ use super::{Needs, Scenario};
 /// Builds something for a group, given the project's directory.
 type Prepare = fn(&Path, &Progress) -> anyhow::Result<()>;
 
+/// Builds something for the release that a group will run on.
+type PrepareRelease = fn(Release, &Progress) -> anyhow::Result<()>;
+
 /// Scenarios that run in order on one infrastructure and may share guests.
 pub struct Group {
     /// Name on the command line.
     pub name: &'static str,
+    /// Set if its dedicated infrastructure may run conda-forge's Kubernetes.
+    pub prebuilt: Option<PrepareRelease>,
     pub(super) scenarios: Vec<Scenario>,
     pub(super) installs_operator: bool,
     pub(super) timeout: Option<Duration>,
@@ -29,6 +34,7 @@ impl Group {
         Self {
             name,
             scenarios: scenarios(),
+            prebuilt: None,
             installs_operator: false,
             timeout: None,
             rig: None,
@@ -47,6 +53,13 @@ impl Group {
     #[must_use]
     pub const fn installs_operator(mut self) -> Self {
         self.installs_operator = true;
+        self
+    }
+
+    /// Lets its dedicated infrastructure run conda-forge's Kubernetes. `build` runs first.
+    #[must_use]
+    pub fn prebuilt(mut self, build: PrepareRelease) -> Self {
+        self.prebuilt = Some(build);
         self
     }
 
