@@ -178,6 +178,6 @@ mod tests {
         }
         jobs.retain(|job| !job.is_empty() && !job.starts_with('#') && !job.starts_with("slow"));
         jobs.sort_unstable();
-        assert_eq!(jobs, ["crash", "crates"]);
+        assert_eq!(jobs, ["crash", "crates", "histories"]);
     }
 }

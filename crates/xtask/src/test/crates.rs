@@ -79,6 +79,14 @@ pub fn run_slow(project: &Project, names: &[String], log: &File) -> Result<Tally
     process::follow_tests(tests.arg("--ignored").env(SEED, fresh_seed()), Some(log))
 }
 
+/// Runs the planner's random histories for about ten minutes on two cores.
+pub fn run_histories(project: &Project, log: &File) -> Result<Tally> {
+    let mut tests = project.cargo();
+    tests.args(TEST).args(["--test", "planner", "invariants::"]);
+    tests.env("PROPTEST_CASES", "10240").env(SEED, fresh_seed());
+    process::follow_tests(&mut tests, Some(log))
+}
+
 /// Draws and prints the seed of the property tests, unless the user repeats one.
 fn fresh_seed() -> String {
     let seed = std::env::var(SEED).unwrap_or_else(|_| RandomState::new().hash_one(0).to_string());

@@ -60,6 +60,7 @@ pub struct Built {
 
 enum Tests {
     Crates { ignored: Tally },
+    Histories,
     Slow(Vec<String>),
     Suite(Box<Command>),
 }
@@ -94,6 +95,7 @@ impl<'a> Runner<'a> {
             "crates" => Tests::Crates {
                 ignored: crates::build(project)?,
             },
+            "histories" => crates::build(project).map(|_| Tests::Histories)?,
             "crash" => Tests::Suite(crash::command(project, INFRA)?.into()),
             jobs::SLOW => {
                 let mut names = crates::build(project)?.take_waiting(crates::TIME);
@@ -136,6 +138,7 @@ impl<'a> Runner<'a> {
         let (result, inputs): (_, &[&str]) = match tests {
             // This job calls cargo several times, which would compile any change.
             Tests::Crates { ignored } => (crates::run(project, ignored, true, Some(&log)), &["."]),
+            Tests::Histories => (crates::run_histories(project, &log), &[]),
             Tests::Slow(names) => (crates::run_slow(project, &names, &log), &[]),
             Tests::Suite(mut suite) => (isolated(&mut suite, Some(&log)), READ_BY_SCENARIOS),
         };
