@@ -129,11 +129,7 @@ fn an_upgrade_leaves_the_guest_alone(
         }
     }
     let guest = StoredGuest::load("e36c536", name);
-    let (mut actions, status) = guest.reconcile();
-    // The Pods and permissions of the autoscaler and the CSI driver may change.
-    actions.retain(|action| {
-        !matches!(action, Action::Apply(object) if ["Deployment", "Role"].contains(&object.kind.name()))
-    });
+    let (actions, status) = guest.reconcile();
     assert_eq!(actions, []);
     let [before, after] = [guest.cluster.status.unwrap(), status].map(|status| {
         let machines: Vec<_> = recorded(&status)
