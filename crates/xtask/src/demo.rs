@@ -24,6 +24,7 @@ use crate::{build, process};
 /// Needs root. The first run compiles KubeVirt, and also Kubernetes unless micromamba is installed.
 #[derive(Args)]
 #[command(mut_group("real-hosts", |group| group.requires("kubevirt")))]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Options {
     /// Name of the local infrastructure; separate from the one that tests use.
     #[arg(long, default_value = "demo")]

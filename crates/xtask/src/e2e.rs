@@ -14,6 +14,7 @@ use crate::project::Project;
 /// with `N passed, N failed, N skipped`. Needs root.
 #[derive(Args)]
 #[command(mut_group("real-hosts", |group| group.conflicts_with("kubeconfig")))]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Options {
     /// Groups (`guest`) or single scenarios (GROUP/SCENARIO) to run (default: all).
     names: Vec<String>,

@@ -26,6 +26,7 @@ use shard::Shard;
 #[derive(Args)]
 #[command(group = ArgGroup::new("jobs").args(["full", "stale", "job"]))]
 #[command(mut_group("real-hosts", |group| group.requires("jobs")))]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Options {
     /// Run every job of tests/jobs.txt, and record passes in tests/last-passed.tsv. Takes hours
     /// unless sharded.

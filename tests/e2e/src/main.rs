@@ -15,6 +15,7 @@ use guestcluster_infra::up::{Infra, UpOptions, down, up};
 
 /// Runs groups of end-to-end scenarios and ends with `N passed, N failed, N skipped`.
 #[derive(Parser)]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 struct Arguments {
     /// Groups, or single scenarios as GROUP/SCENARIO; all groups if none is named.
     names: Vec<String>,
