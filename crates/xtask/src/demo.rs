@@ -34,7 +34,7 @@ pub struct Options {
     #[arg(long)]
     file: Option<PathBuf>,
     /// Compile the current Kubernetes and Helm, instead of taking older ones from conda-forge.
-    /// --file, --upgrades and --kubevirt imply it.
+    /// --upgrades and --kubevirt imply it, and so does --file unless the demo is already running.
     #[arg(long)]
     from_source: bool,
     /// Also build the node image of the next Kubernetes minor, to try an upgrade.
@@ -84,9 +84,11 @@ fn announce(progress: &Progress, number: u8, title: &str) {
 fn start_infra(options: &Options, runtime: &Runtime) -> Result<Infra> {
     // Spinners would overwrite cargo's progress bar.
     let progress = &Progress::plain();
-    let from_source =
-        options.from_source || options.file.is_some() || options.upgrades || options.kubevirt;
-    let release = Release::quickest(from_source, progress);
+    let from_source = options.from_source || options.upgrades || options.kubevirt;
+    let release = match runtime.block_on(Infra::open(&options.infra)) {
+        Ok(running) if !from_source => running.options().release,
+        _ => Release::quickest(from_source || options.file.is_some(), progress),
+    };
     tools::in_parallel(
         || tools::ensure_for(release, progress),
         || node_image::debian_root(progress).map(drop),

@@ -344,7 +344,7 @@ fn check_reusable(infra: &Infra, desired: &RunnerOptions) -> anyhow::Result<()> 
     };
     anyhow::ensure!(
         same == infra.options,
-        "\"{}\" is running with different options or binaries: run `cargo xtask infra down` first",
+        "\"{0}\" is running with different options or binaries: run `cargo xtask infra --name {0} down` first",
         infra.run.name()
     );
     Ok(())
