@@ -9,6 +9,7 @@ mod process;
 pub use collect::Sink;
 
 use std::fmt;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -31,6 +32,8 @@ const BUCKETS: [f64; 12] = [
 pub struct Metrics {
     registry: Arc<Mutex<Registry>>,
     prefix: &'static str,
+    /// Length of the last encoding.
+    last_length: Arc<AtomicUsize>,
 }
 
 impl fmt::Debug for Metrics {
@@ -51,6 +54,7 @@ impl Metrics {
         Self {
             registry: Arc::new(Mutex::new(registry)),
             prefix,
+            last_length: Arc::default(),
         }
     }
 
@@ -97,8 +101,10 @@ impl Metrics {
 
     /// Encodes all metrics as OpenMetrics text.
     pub fn encode(&self) -> Result<String, fmt::Error> {
-        let mut text = String::new();
+        // A growing string leaves copies of a fleet's megabytes behind. Spare pages stay unmapped.
+        let mut text = String::with_capacity(2 * self.last_length.load(Ordering::Relaxed));
         encode(&mut text, &self.registry())?;
+        self.last_length.store(text.len(), Ordering::Relaxed);
         Ok(text)
     }
 
@@ -255,6 +261,24 @@ mod tests {
                 .count(),
             1
         );
+    }
+
+    #[test]
+    fn series_of_one_gauge_keep_their_own_labels() {
+        let metrics = Metrics::new("x");
+        metrics.collect(|sink| {
+            sink.gauge("g", "", &[("a", "1"), ("b", "22")], 1.0);
+            sink.gauge("g", "", &[("c", "")], 2.0);
+            sink.gauge("g", "", &[("a", "333"), ("b", "4")], 3.0);
+        });
+        let text = metrics.encode().unwrap();
+        let series: Vec<_> = text.lines().filter(|l| l.starts_with("x_g")).collect();
+        let expected = [
+            r#"x_g{a="1",b="22"} 1.0"#,
+            r#"x_g{c=""} 2.0"#,
+            r#"x_g{a="333",b="4"} 3.0"#,
+        ];
+        assert_eq!(series, expected);
     }
 
     #[test]

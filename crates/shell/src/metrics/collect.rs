@@ -12,10 +12,12 @@ use prometheus_client::metrics::gauge::ConstGauge;
 #[derive(Debug, Default)]
 struct Gauges {
     help: &'static str,
-    /// Each series' number of labels, and its value.
+    /// The distinct lists of label keys. Most families have one.
+    keys: Vec<Vec<&'static str>>,
+    /// Each series' index in `keys`, and its value.
     values: Vec<(usize, f64)>,
-    /// Each label's key, and the length of its value in `text`.
-    labels: Vec<(&'static str, usize)>,
+    /// The length of each label's value in `text`.
+    lengths: Vec<usize>,
     text: String,
 }
 
@@ -42,23 +44,29 @@ impl Sink<'_> {
             help,
             ..Gauges::default()
         });
-        for (key, value) in labels {
-            gauges.labels.push((key, value.len()));
+        let keys = || labels.iter().map(|(key, _)| key);
+        let known = gauges.keys.iter().position(|known| keys().eq(known));
+        let index = known.unwrap_or_else(|| {
+            gauges.keys.push(keys().copied().collect());
+            gauges.keys.len() - 1
+        });
+        for (_, value) in labels {
+            gauges.lengths.push(value.len());
             gauges.text.push_str(value);
         }
-        gauges.values.push((labels.len(), value));
+        gauges.values.push((index, value));
     }
 
     fn encode(self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         for (name, gauges) in self.families {
             let (name, help) = (format!("{}_{name}", self.prefix), gauges.help);
             let mut family = encoder.encode_descriptor(&name, help, None, MetricType::Gauge)?;
-            let mut all = gauges.labels.iter().scan(0, |end, &(key, length)| {
+            let mut all = gauges.lengths.iter().scan(0, |end, length| {
                 *end += length;
-                Some((key, &gauges.text[*end - length..*end]))
+                Some(&gauges.text[*end - length..*end])
             });
-            for (count, value) in gauges.values {
-                let labels: Vec<_> = all.by_ref().take(count).collect();
+            for (index, value) in gauges.values {
+                let labels: Vec<_> = gauges.keys[index].iter().copied().zip(&mut all).collect();
                 ConstGauge::new(value).encode(family.encode_family(&labels)?)?;
             }
         }
