@@ -56,6 +56,18 @@ fn retries_init_interrupted_after_api_is_up() {
     );
 }
 
+#[test]
+fn retried_init_uses_a_corrected_host() {
+    let mut world = World::new(11, prod().build());
+    run_until(&mut world, |world| world.log().contains("prod-cp-2-root"));
+    world.step(Step::Rename(0));
+    run_until(&mut world, |world| world.has_node("prod-cp-1"));
+    world.power_cycle("prod-cp-1");
+    settle(&mut world);
+    assert_eq!(world.needless_removal(), None, "{}", world.log());
+    assert!(world.is_voter("prod-cp-2"), "{}", world.log());
+}
+
 fn leaving(world: &World) -> Option<String> {
     let status = world.status();
     let mut machines = status.control_plane.machines.into_iter();

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::facts::kept_address;
 use crate::facts::machines::{MachineView, Phase};
-use crate::facts::{Context, count, priority, rotation, spread, standby};
+use crate::facts::{Context, count, endpoint, priority, rotation, spread, standby};
 use crate::manifests::{self, nics};
 use crate::model::action::{Action, UserData};
 use crate::model::desired::{Desired, Pool};
@@ -290,6 +290,7 @@ fn ensure_user_data(
             machine: name.to_owned(),
             pool: pool.name.clone(),
             boot: start.boot,
+            cert_sans: endpoint::cert_sans(context, &endpoint),
             endpoint,
             metadata: rotation::label(rotation::keys_for(context, pool.role), metadata),
             address,

@@ -177,6 +177,8 @@ pub struct UserData {
     pub boot: FirstBoot,
     /// `host:port` of the guest's API.
     pub endpoint: (String, u16),
+    /// Extra SANs for `kubeadm init`. A joining machine reads them from kubeadm-config.
+    pub cert_sans: Vec<String>,
     /// The machine's Service address (control plane).
     pub address: Option<String>,
     /// Metadata of the Secret: labels and owner.

@@ -147,11 +147,10 @@ impl World {
     /// Returns the SANs that `kubeadm init` puts in the API server certificate.
     fn init_sans(&self, name: &str) -> BTreeSet<String> {
         let config = self.objects.user_data.get(&names::user_data_secret(name));
-        let host = config.map(|config| config.endpoint.0.clone());
-        let cluster = self.in_force();
-        let spec = cluster.as_ref().map(|cluster| &cluster.spec);
-        let sans = spec.map(|spec| &spec.control_plane.endpoint.cert_sans);
-        sans.into_iter().flatten().cloned().chain(host).collect()
+        let names = config
+            .into_iter()
+            .flat_map(|config| config.cert_sans.iter().chain([&config.endpoint.0]));
+        names.cloned().collect()
     }
 
     fn enter_epoch(&mut self, name: &str) {

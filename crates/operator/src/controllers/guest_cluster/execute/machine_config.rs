@@ -52,7 +52,7 @@ pub(super) fn machine_config(
         labels: node_labels(pool),
         taints: taints(desired, pool).map_err(|error| render_error(&request.machine, &error))?,
         converged: is_converged(desired, pool).then(|| pool.size()),
-        role: boot_role(desired, pool, request.boot),
+        role: boot_role(desired, pool, request),
     })
 }
 
@@ -121,10 +121,7 @@ pub(super) fn configuration(
 ) -> Result<String, Error> {
     let render_error = |error| render_error("a control-plane machine", &error);
     let cluster = cluster_config(desired, endpoint).map_err(render_error)?;
-    let components = Components {
-        cert_sans: names.to_vec(),
-        ..components(desired)
-    };
+    let components = components(desired, names);
     let pool = desired.pool(names::CONTROL_PLANE_POOL);
     let options = pool.map(|pool| render::bootstrap_options(desired, pool, None));
     let json = cluster_configuration_with(&cluster, &components, &options.unwrap_or_default());
@@ -169,24 +166,24 @@ fn taints(desired: &Desired, pool: &Pool) -> Result<Vec<Taint>, guestcluster_boo
     control_plane.into_iter().chain(own).collect()
 }
 
-fn boot_role(desired: &Desired, pool: &Pool, boot: FirstBoot) -> BootRole {
+fn boot_role(desired: &Desired, pool: &Pool, request: &UserData) -> BootRole {
     let etcd_disk = pool.machine.etcd_disk.is_some();
-    match boot {
+    match request.boot {
         FirstBoot::Init => BootRole::Init {
             etcd_disk,
-            components: components(desired),
+            components: components(desired, &request.cert_sans),
         },
         FirstBoot::JoinControlPlane => BootRole::JoinControlPlane { etcd_disk },
         FirstBoot::JoinWorker => BootRole::JoinWorker,
     }
 }
 
-fn components(desired: &Desired) -> Components {
+fn components(desired: &Desired, cert_sans: &[String]) -> Components {
     let control_plane = &desired.control_plane;
     Components {
         certificate_validity_period: (desired.certificate_life != DEFAULT_CERTIFICATE_VALIDITY)
             .then(|| control_plane.certificate_validity_period.clone()),
-        cert_sans: control_plane.endpoint.cert_sans.clone(),
+        cert_sans: cert_sans.to_vec(),
         api_server: control_plane.api_server.extra_args.clone(),
         controller_manager: control_plane.controller_manager.extra_args.clone(),
         scheduler: control_plane.scheduler.extra_args.clone(),
@@ -225,6 +222,7 @@ mod tests {
             pool: "cp".to_owned(),
             boot: FirstBoot::Init,
             endpoint: ("10.79.0.5".to_owned(), 6443),
+            cert_sans: vec!["next.example.com".to_owned()],
             address: Some("10.98.0.11".to_owned()),
             metadata: Value::Null,
         };
@@ -266,6 +264,14 @@ mod tests {
         assert_eq!(converged.taints, []);
         let (cpus, memory) = (4, 8 << 30);
         assert_eq!(converged.converged, Some(Size { cpus, memory }));
+    }
+
+    #[test]
+    fn init_gets_the_planned_sans() {
+        let BootRole::Init { components, .. } = config_for("Dedicated").role else {
+            panic!("not an init");
+        };
+        assert_eq!(components.cert_sans, ["next.example.com"]);
     }
 
     #[test]
