@@ -182,6 +182,7 @@ fn check_invariants(world: &World) -> Result<(), TestCaseError> {
         world.violations(),
         world.log()
     );
+    prop_assert_eq!(world.needless_removal(), None, "{}", world.log());
     Ok(())
 }
 

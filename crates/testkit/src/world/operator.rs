@@ -131,6 +131,9 @@ impl World {
         let is_same = |live: &GuestCluster| live.metadata.uid == cluster.metadata.uid;
         if !crashed && self.cluster.as_ref().is_some_and(is_same) {
             self.write_status(status);
+            if !observed.vms.is_empty() {
+                self.note_reconciled(&cluster, errors.is_none());
+            }
         }
         self.check_revoked();
         // In single-step mode, observations are explicit transitions.

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::labels::Role;
+use guestcluster_api::operations::{Activity, Signals};
 use guestcluster_api::spec::WorkerPool;
 use guestcluster_api::{GuestCluster, GuestClusterStatus, labels};
 use guestcluster_planner::Desired;
@@ -39,30 +40,13 @@ pub(in crate::world) struct History {
     evicted: BTreeMap<(String, String), Timestamp>,
     /// The pools that shrank in an edit that grew another, until they have this size again.
     replaced: BTreeMap<String, i32>,
-    /// The pools and `replaced` before the edits that status does not reflect yet.
+    /// The pools and `replaced` before the edits that have not taken effect yet.
     unobserved: Option<(Vec<WorkerPool>, BTreeMap<String, i32>)>,
 }
 
 impl History {
-    fn note_status(&mut self, pools: &[WorkerPool], cluster: &GuestCluster) {
-        let has_taken_effect = |pool: &WorkerPool| {
-            let mut all = cluster.status.iter().flat_map(|status| &status.workers);
-            let own = all.find(|own| own.name == pool.name);
-            // A pool keeps the autoscaler's size after autoscaling is turned off.
-            let is_autoscaled =
-                pool.autoscaling.is_some() || own.is_some_and(|own| own.autoscaling.is_some());
-            is_autoscaled
-                || own.and_then(|own| own.desired_replicas).unwrap_or(0)
-                    == pool.replicas.unsigned_abs()
-        };
-        if pools.iter().all(has_taken_effect) {
-            self.unobserved = None;
-        }
-    }
-
     /// Edits count as one until they take effect, which a restore or an invalid spec delays.
     pub(in crate::world) fn note_edit(&mut self, before: &[WorkerPool], cluster: &GuestCluster) {
-        self.note_status(before, cluster);
         let (before, replaced) = &*self
             .unobserved
             .get_or_insert_with(|| (before.to_vec(), self.replaced.clone()));
@@ -101,12 +85,24 @@ impl World {
         self.workers().filter(is_usable).count()
     }
 
-    pub(in crate::world) fn note_workers(&mut self, may_go_stale: bool) {
-        if let Some(cluster) = &self.cluster {
-            self.invariants
-                .workers
-                .note_status(&cluster.spec.workers, cluster);
+    /// Edits take effect in a reconcile of `in_force` that could remove a machine.
+    pub(in crate::world) fn note_reconciled(&mut self, in_force: &GuestCluster, is_valid: bool) {
+        let sizes = |cluster: &GuestCluster| -> BTreeMap<_, _> {
+            let pools = cluster.spec.workers.iter();
+            pools
+                .map(|pool| (pool.name.clone(), pool.replicas))
+                .collect()
+        };
+        let mut signals = Signals::of(in_force);
+        signals.invalid = !is_valid;
+        if signals.mode().runs(Activity::ScaleDown)
+            && self.cluster.as_ref().map(sizes) == Some(sizes(in_force))
+        {
+            self.invariants.workers.unobserved = None;
         }
+    }
+
+    pub(in crate::world) fn note_workers(&mut self, may_go_stale: bool) {
         let states = self.workers().map(|name| (name.clone(), self.state(name)));
         self.invariants.workers.observed = may_go_stale.then(|| states.collect());
     }

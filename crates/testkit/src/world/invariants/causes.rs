@@ -128,6 +128,10 @@ impl World {
         let disk = self.objects.disks.get(&names::root_disk(name))?;
         let left = self.machines[name].expires.duration_since(self.now);
         let request = format!("replace.guestcluster.dev/{name}");
+        // A worker that joins while the endpoint changes still gets the old host.
+        let (host, server) = (&spec.control_plane.endpoint.host, own.server.as_ref());
+        let uses_old_host = (host.iter().zip(server))
+            .any(|(host, server)| !server.starts_with(&format!("{host}:")));
         let mut annotations = cluster.metadata.annotations.iter();
         Some(
             self.invariants.causes.inputs.get(name) != Some(&inputs(spec, pool))
@@ -135,6 +139,7 @@ impl World {
                 || self.images.get(name) != Some(&spec.version)
                 || disk.node_image.is_some() != spec.image.is_baked()
                 || own.keys != current.keys
+                || (role_of(name) == Role::Worker && uses_old_host)
                 || (role_of(name) == Role::ControlPlane && left < self.certificate_life() / 3)
                 || annotations.any(|all| all.contains_key(&request)),
         )
