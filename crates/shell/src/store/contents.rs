@@ -19,7 +19,7 @@ pub(super) enum Entry<K> {
 
 enum Stored<K> {
     Plain(Entry<K>),
-    Packed(Box<str>),
+    Packed(Box<[u8]>),
 }
 
 impl<K> Clone for Entry<K> {
@@ -76,11 +76,7 @@ impl<K> Contents<K> {
     }
 
     fn readable(&self, stored: &Stored<K>) -> Option<Arc<K>> {
-        match stored {
-            Stored::Plain(Entry::Readable(object)) => Some(Arc::clone(object)),
-            Stored::Plain(Entry::Unreadable(_)) => None,
-            Stored::Packed(text) => (self.codec.as_ref()?.unpack)(text).map(Arc::new),
-        }
+        self.readable_with(stored, "")
     }
 
     pub(super) fn objects(&self) -> impl Iterator<Item = Arc<K>> {
@@ -103,8 +99,9 @@ impl<K> Contents<K> {
 
     fn readable_with(&self, stored: &Stored<K>, hint: &str) -> Option<Arc<K>> {
         match stored {
-            Stored::Packed(text) if !text.contains(hint) => None,
-            stored => self.readable(stored),
+            Stored::Plain(Entry::Readable(object)) => Some(Arc::clone(object)),
+            Stored::Plain(Entry::Unreadable(_)) => None,
+            Stored::Packed(packed) => self.codec.as_ref()?.unpack(packed, hint).map(Arc::new),
         }
     }
 
@@ -172,8 +169,8 @@ impl<K: Resource> Contents<K> {
                 .insert(Arc::clone(&name));
         }
         self.unreadable += usize::from(matches!(entry, Entry::Unreadable(_)));
-        let packed = match (&entry, &self.codec) {
-            (Entry::Readable(object), Some(codec)) => (codec.pack)(object),
+        let packed = match (&entry, &mut self.codec) {
+            (Entry::Readable(object), Some(codec)) => codec.pack(object),
             _ => None,
         };
         let stored = packed.map_or_else(|| Stored::Plain(entry.clone()), Stored::Packed);

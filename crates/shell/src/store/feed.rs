@@ -86,7 +86,7 @@ where
         self
     }
 
-    /// Stores objects as JSON, which takes less than half the memory. Every read then parses
+    /// Stores objects as compressed JSON, which takes a fraction of the memory. Every read then parses
     /// them, so this suits kinds that are numerous and read a few at a time. `K` must come back from
     /// its JSON unchanged.
     #[must_use]

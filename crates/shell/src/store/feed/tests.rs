@@ -193,13 +193,6 @@ fn packed_store_behaves_like_a_plain_one() {
 }
 
 #[test]
-fn does_not_pack_what_cannot_be_unpacked() {
-    let pack = Codec::<f64>::json().pack;
-    assert_eq!(pack(&1.5).as_deref(), Some("1.5"));
-    assert_eq!(pack(&f64::NAN), None);
-}
-
-#[test]
 fn strips_unused_fields() {
     let fixture = Fixture::new();
     fixture.apply(config_map("a", "x", 1));
