@@ -1,5 +1,6 @@
 //! Regression tests for bugs found by simulation.
 
+use guestcluster_api::restore::RestorePhase;
 use guestcluster_planner::Action;
 use guestcluster_planner::machines::recorded;
 use guestcluster_planner::observed::Probe;
@@ -66,6 +67,18 @@ fn retried_init_uses_a_corrected_host() {
     settle(&mut world);
     assert_eq!(world.needless_removal(), None, "{}", world.log());
     assert!(world.is_voter("prod-cp-2"), "{}", world.log());
+}
+
+#[test]
+fn restores_while_the_host_changes() {
+    let mut world = guestcluster_testkit::pairs::guest(3, false);
+    world.step(Step::Rename(0));
+    run_until(&mut world, |world| world.has_node("prod-cp-4"));
+    world.request_restore(None);
+    run_until(&mut world, |world| {
+        world.requested_restore() == Some(RestorePhase::Completed)
+    });
+    settle(&mut world);
 }
 
 fn leaving(world: &World) -> Option<String> {

@@ -84,12 +84,9 @@ pub(crate) fn machines_missing_san<'m>(
         let certificate = observed.certificates.get(machine);
         certificate.is_some_and(|certificate| has_san(&certificate.names, host))
     };
-    // The others have only disks so far, and are configured with whichever host is then in use.
-    let is_configured =
-        |m: &MachineView<'_>| m.user_data.is_some() || m.vm.is_some() || m.joined_before();
     let control_planes = machines
         .values()
-        .filter(|m| m.role == Role::ControlPlane && !m.is_leaving() && is_configured(m));
+        .filter(|m| m.role == Role::ControlPlane && !m.is_leaving());
     control_planes
         .map(|m| m.name.as_str())
         .filter(|name| !is_covered(name))

@@ -180,6 +180,9 @@ impl World {
             }
             return;
         }
+        if let Some(config) = self.objects.user_data.get(&names::user_data_secret(name)) {
+            self.check_san(&config.endpoint.0.clone());
+        }
         if machine.boot == Some(FirstBoot::JoinControlPlane) {
             if self.guest.members.iter().any(|member| member.learner) || !self.has_quorum() {
                 if waited > LEARNER_TIMEOUT {

@@ -181,8 +181,8 @@ impl World {
         }
     }
 
-    /// An endpoint name is published only if every serving API server has it as a SAN.
-    fn check_san(&mut self, host: &str) {
+    /// An endpoint name is used only if every serving API server has it as a SAN.
+    pub(super) fn check_san(&mut self, host: &str) {
         // A failed init machine does not count: its guest is discarded with it.
         let serves = |name: &&String| {
             let vm = self.objects.vms.get(*name);
@@ -194,9 +194,7 @@ impl World {
         let missing: Vec<String> = serving.filter(|n| !has_san(n)).cloned().collect();
         if !missing.is_empty() {
             let missing = missing.join(", ");
-            self.violate(format!(
-                "{host} was published, but is not a SAN of {missing}"
-            ));
+            self.violate(format!("{host} was used, but is not a SAN of {missing}"));
         }
     }
 
