@@ -158,6 +158,11 @@ impl Fixture {
         self
     }
 
+    fn just_initialised(mut self) -> Self {
+        self.previous.initialised = false;
+        self
+    }
+
     fn console(mut self, line: &str) -> Self {
         self.observed
             .consoles
@@ -247,6 +252,11 @@ fn worker_phase(#[case] fixture: Fixture, #[case] phase: Phase) {
 #[case::ready(machine(CONTROL_PLANE).node(true).member(false), Phase::Ready)]
 #[case::failed_voter(machine(CONTROL_PLANE).member(false).console("bootstrap failed: x"), Phase::Failed)]
 #[case::init_unfinished(machine(CONTROL_PLANE).node(true).member(false).unfinished_init(), Phase::Booting)]
+#[case::init_finished(machine(CONTROL_PLANE).node(true).member(false).just_initialised(), Phase::Ready)]
+#[case::init_finished_during_removal(
+    machine(CONTROL_PLANE).node(true).member(false).just_initialised().previously(Phase::Leaving).vm_deleted(),
+    Phase::Leaving
+)]
 #[case::init_interrupted(
     machine(CONTROL_PLANE).node(true).member(false).unfinished_init().console("bootstrap failed: the first boot was interrupted"),
     Phase::Failed

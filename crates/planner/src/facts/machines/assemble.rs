@@ -82,8 +82,10 @@ impl<'a> Assembler<'_, 'a> {
         let control_plane = pool == names::CONTROL_PLANE_POOL;
         let service = observed.services.get(name);
         // Ignore a guest whose `kubeadm init` is unfinished. Nothing can join it, and its first
-        // machine must be replaced if init is interrupted.
-        let exists = self.initialised || !observed.init_unfinished;
+        // machine must be replaced if init is interrupted. A machine that finishes init while it shuts
+        // down may already have been given up.
+        let stays = observed.vms.get(name).is_some_and(|vm| !vm.meta.deleting);
+        let exists = self.initialised || (stays && !observed.init_unfinished);
         let guest = observed.guest.known().filter(|_| exists);
         let etcd = observed.etcd.known().filter(|_| exists);
         let vmi = observed.instances.get(name);
