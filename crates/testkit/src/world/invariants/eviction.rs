@@ -22,9 +22,10 @@ impl World {
         self.check_prepared(machine);
     }
 
-    /// Unless it is the only member, a machine first gives up etcd leadership and API traffic.
+    /// Unless it is the only voter, a machine first gives up etcd leadership and API traffic.
     pub(super) fn check_prepared(&mut self, machine: &str) {
-        if role_of(machine) == Role::Worker || self.guest.members.len() < 2 {
+        let voters = self.guest.members.iter().filter(|member| !member.learner);
+        if role_of(machine) == Role::Worker || voters.count() < 2 {
             return;
         }
         let is_leader = self
@@ -45,14 +46,13 @@ impl World {
     /// Live migration has the preconditions of an eviction, and runs one at a time per role.
     pub(super) fn check_migration(&mut self, machine: &str) {
         self.check_eviction(machine);
-        let own = Some(machine);
-        let active = |t: &&super::super::live_migration::MigrationState| {
-            let migration = &t.migration;
-            migration.progress == Progress::Moves && migration.meta.machine.as_deref() != own
-        };
-        let other = self.objects.migrations.values().find(active);
-        let other = other.and_then(|t| t.migration.meta.machine.clone());
-        if let Some(other) = other.filter(|other| role_of(other) == role_of(machine)) {
+        let all = self.objects.migrations.values().map(|t| &t.migration);
+        let other = all
+            .filter(|migration| migration.progress == Progress::Moves)
+            .filter_map(|migration| migration.meta.machine.clone())
+            .filter(|other| other != machine && self.can_migrate(other))
+            .find(|other| role_of(other) == role_of(machine));
+        if let Some(other) = other {
             self.violate(format!(
                 "{machine} and {other} are migrating at the same time"
             ));
