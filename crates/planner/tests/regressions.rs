@@ -171,6 +171,29 @@ fn new_machine_boots_if_a_scale_down_takes_the_cordoned_one() {
     let actions = world.dry_run().0.actions;
     let boots = |action: &Action| matches!(action, Action::WriteUserData(_));
     assert!(actions.iter().any(boots), "{actions:#?}");
+    settle(&mut world);
+    assert_eq!(world.running(), ["prod-cp-1", "prod-general-2"]);
+}
+
+#[test]
+fn new_machine_waits_for_a_surplus_one_that_has_not_joined() {
+    let mut world = settled(cluster("prod").workers("general", 0));
+    world.step(Step::ReplaceWorkers(0, 1));
+    world.step(Step::DisconnectGuest);
+    world.run_until(60, |_, _| false);
+    world.edit(|cluster| cluster.spec.workers[0].replicas = 2);
+    run_until(&mut world, |world| {
+        world.log().contains("prod-general-2-root")
+    });
+    world.step(Step::RemoveWorker);
+    world.step(Step::ReconnectGuest);
+    world.reconcile(ReconcileFault::None);
+    world.advance(4);
+    let log = world.log();
+    assert!(log.contains("prod-general-1: Surplus"), "{log}");
+    assert!(log.contains("prod-general-1 powers on"), "{log}");
+    settle(&mut world);
+    assert_eq!(world.running(), ["prod-cp-1", "prod-general-2"]);
 }
 
 #[test]

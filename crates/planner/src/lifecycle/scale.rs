@@ -91,7 +91,9 @@ pub(super) fn waits_for_shutdown(
     }
     let Some(old) = placed().find(|m| m.is_leaving()) else {
         // The new machine is surplus, unless a scale-down takes another, whose Pods then need it.
-        let stays = |m: &&MachineView<'_>| m.removal_reason() != Some(DisruptionReason::Surplus);
+        let stays = |m: &&MachineView<'_>| {
+            m.removal_reason() != Some(DisruptionReason::Surplus) || m.node.is_none()
+        };
         return count(placed().filter(stays).count() + planned) >= pool.replicas;
     };
     let reason = old

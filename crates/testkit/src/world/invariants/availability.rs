@@ -39,37 +39,52 @@ pub(in crate::world) struct History {
     /// When each machine was first asked to leave a host.
     evicted: BTreeMap<(String, String), Timestamp>,
     /// The pools that shrank in an edit that grew another, until they have this size again.
-    replaced: BTreeMap<String, i32>,
-    /// The pools and `replaced` before the edits that have not taken effect yet.
-    unobserved: Option<(Vec<WorkerPool>, BTreeMap<String, i32>)>,
+    replaced: Sizes,
+    /// The sizes that last took effect, then those of each later edit.
+    sizes: Vec<Sizes>,
+}
+
+type Sizes = BTreeMap<String, i32>;
+
+fn sizes(pools: &[WorkerPool]) -> Sizes {
+    let sizes = pools.iter().map(|pool| (pool.name.clone(), pool.replicas));
+    sizes.collect()
 }
 
 impl History {
-    /// Edits count as one until they take effect, which a restore or an invalid spec delays.
     pub(in crate::world) fn note_edit(&mut self, before: &[WorkerPool], cluster: &GuestCluster) {
-        let (before, replaced) = &*self
-            .unobserved
-            .get_or_insert_with(|| (before.to_vec(), self.replaced.clone()));
-        self.replaced.clone_from(replaced);
-        let after = &cluster.spec.workers;
-        let exceeds = |pool: &WorkerPool, others: &[WorkerPool]| {
-            let other = others.iter().find(|other| other.name == pool.name);
-            pool.replicas > other.map_or(0, |other| other.replicas)
+        if self.sizes.is_empty() {
+            self.sizes.push(sizes(before));
+        }
+        self.sizes.push(sizes(&cluster.spec.workers));
+    }
+
+    /// Edits count as one until they take effect, which a restore or an invalid spec delays.
+    fn replaced_by(&self, edits: &[Sizes]) -> Sizes {
+        let mut replaced = self.replaced.clone();
+        let [before, .., after] = edits else {
+            return replaced;
         };
-        self.replaced.retain(|name, size| {
-            after
-                .iter()
-                .all(|pool| pool.name != *name || pool.replicas < *size)
-        });
-        let has_grown = after.iter().any(|pool| exceeds(pool, before));
-        for pool in before.iter().filter(|pool| exceeds(pool, after)) {
+        let exceeds = |(name, size): &(&String, &i32), others: &Sizes| {
+            **size > others.get(*name).copied().unwrap_or_default()
+        };
+        replaced.retain(|name, size| after.get(name).is_none_or(|now| now < size));
+        let has_grown = after.iter().any(|pool| exceeds(&pool, before));
+        for (name, size) in before.iter().filter(|pool| exceeds(pool, after)) {
             if has_grown {
-                self.replaced
-                    .entry(pool.name.clone())
-                    .or_insert(pool.replicas);
+                replaced.entry(name.clone()).or_insert(*size);
             } else {
-                self.replaced.remove(&pool.name);
+                replaced.remove(name);
             }
+        }
+        replaced
+    }
+
+    /// Later edits may still wait. Sizes that no user asked for settle nothing.
+    fn note_in_force(&mut self, in_force: &Sizes) {
+        if let Some(last) = self.sizes.iter().rposition(|sizes| sizes == in_force) {
+            self.replaced = self.replaced_by(&self.sizes[..=last]);
+            self.sizes.drain(..last);
         }
     }
 }
@@ -87,18 +102,11 @@ impl World {
 
     /// Edits take effect in a reconcile of `in_force` that could remove a machine.
     pub(in crate::world) fn note_reconciled(&mut self, in_force: &GuestCluster, is_valid: bool) {
-        let sizes = |cluster: &GuestCluster| -> BTreeMap<_, _> {
-            let pools = cluster.spec.workers.iter();
-            pools
-                .map(|pool| (pool.name.clone(), pool.replicas))
-                .collect()
-        };
         let mut signals = Signals::of(in_force);
         signals.invalid = !is_valid;
-        if signals.mode().runs(Activity::ScaleDown)
-            && self.cluster.as_ref().map(sizes) == Some(sizes(in_force))
-        {
-            self.invariants.workers.unobserved = None;
+        if signals.mode().runs(Activity::ScaleDown) {
+            let in_force = sizes(&in_force.spec.workers);
+            self.invariants.workers.note_in_force(&in_force);
         }
     }
 
@@ -141,7 +149,7 @@ impl World {
             {
                 self.budget_error(desired, status, &object.name)
             }
-            Action::WriteUserData(data) => self.surge_error(desired, data),
+            Action::WriteUserData(data) => self.surge_error(desired, status, data),
             _ => None,
         };
         if let Some(error) = error {
@@ -234,22 +242,37 @@ impl World {
             .pools
             .iter()
             .filter(|pool| pool.role == Role::Worker);
-        !self
-            .invariants
-            .workers
-            .replaced
-            .contains_key(self.pool_of(name))
+        let history = &self.invariants.workers;
+        let replaced = history.replaced_by(&history.sizes);
+        !replaced.contains_key(self.pool_of(name))
             || count(self.usable_but(name)) >= pools.map(needed).sum()
     }
 
-    fn surge_error(&self, desired: &Desired, data: &UserData) -> Option<String> {
+    /// A worker that a scale-down drains is not replaced, and its Pods need the new machine.
+    fn surge_error(
+        &self,
+        desired: &Desired,
+        status: &GuestClusterStatus,
+        data: &UserData,
+    ) -> Option<String> {
         let pool = desired
             .pool(&data.pool)
             .filter(|pool| pool.max_surge == 0)?;
-        let running =
-            self.objects.vmis.iter().filter(|(name, vmi)| {
-                vmi.meta.pool.as_ref() == Some(&pool.name) && self.powered(name)
-            });
+        let is_scaled_down = |name: &str| {
+            self.has_node(name)
+                && self
+                    .objects
+                    .vms
+                    .get(name)
+                    .is_some_and(|vm| !vm.meta.deleting)
+                && recorded(status)
+                    .any(|m| m.name == name && m.leaving.as_deref() == Some("Surplus"))
+        };
+        let running = self.objects.vmis.iter().filter(|(name, vmi)| {
+            vmi.meta.pool.as_ref() == Some(&pool.name)
+                && self.powered(name)
+                && !is_scaled_down(name)
+        });
         (count(running) >= pool.replicas).then(|| format!("{} exceeds maxSurge: 0", data.machine))
     }
 
