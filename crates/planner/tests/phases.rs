@@ -199,6 +199,11 @@ impl Fixture {
         self
     }
 
+    fn vm_orphaned(mut self) -> Self {
+        self.observed.vms.clear();
+        self
+    }
+
     fn without_disk(mut self) -> Self {
         self.observed.disks.clear();
         self
@@ -253,6 +258,7 @@ fn worker_phase(#[case] fixture: Fixture, #[case] phase: Phase) {
 #[case::failed_voter(machine(CONTROL_PLANE).member(false).console("bootstrap failed: x"), Phase::Failed)]
 #[case::init_unfinished(machine(CONTROL_PLANE).node(true).member(false).unfinished_init(), Phase::Booting)]
 #[case::init_finished(machine(CONTROL_PLANE).node(true).member(false).just_initialised(), Phase::Ready)]
+#[case::init_finished_without_vm(machine(CONTROL_PLANE).node(true).member(false).just_initialised().vm_orphaned(), Phase::Joined)]
 #[case::init_finished_during_removal(
     machine(CONTROL_PLANE).node(true).member(false).just_initialised().previously(Phase::Leaving).vm_deleted(),
     Phase::Leaving

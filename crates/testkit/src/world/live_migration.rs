@@ -59,15 +59,11 @@ impl World {
         }
     }
 
-    /// A migration moves nothing once its VMI has stopped, although it fails only later.
-    pub(super) fn can_migrate(&self, machine: &str) -> bool {
-        let vmi = self.objects.vmis.get(machine);
-        vmi.is_some_and(|i| i.phase == "Running" && !i.meta.deleting)
-    }
-
     fn advance_migration(&mut self, name: &str, state: &MigrationState) {
         let machine = state.migration.meta.machine.clone().unwrap_or_default();
-        let fails = !self.can_migrate(&machine)
+        let vmi = self.objects.vmis.get(&machine);
+        let runs = vmi.is_some_and(|i| i.phase == "Running" && !i.meta.deleting);
+        let fails = !runs
             || self.has(Fault::MigrationsFail)
             || self.is_on_dead_host(&machine)
             || self.rng.one_in(9);

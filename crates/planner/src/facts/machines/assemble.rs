@@ -10,7 +10,7 @@ use guestcluster_bootstrap::console::Boot;
 use guestcluster_placement::Rollout;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::{MachineView, is_member_of, recorded};
+use super::{MachineView, Phase, is_member_of, recorded};
 use crate::facts::baking::has_lost_source;
 use crate::facts::{restore, scheduling, spread};
 use crate::manifests;
@@ -82,10 +82,11 @@ impl<'a> Assembler<'_, 'a> {
         let control_plane = pool == names::CONTROL_PLANE_POOL;
         let service = observed.services.get(name);
         // Ignore a guest whose `kubeadm init` is unfinished. Nothing can join it, and its first
-        // machine must be replaced if init is interrupted. A machine that finishes init while it shuts
-        // down may already have been given up.
-        let stays = observed.vms.get(name).is_some_and(|vm| !vm.meta.deleting);
-        let exists = self.initialised || (stays && !observed.init_unfinished);
+        // machine must be replaced if init is interrupted. It also stays ignored if init finishes while
+        // that machine is being removed.
+        let previous = recorded(self.previous).find(|machine| machine.name == name);
+        let is_given_up = previous.is_some_and(|p| p.phase == Phase::Leaving.as_str());
+        let exists = self.initialised || !(observed.init_unfinished || is_given_up);
         let guest = observed.guest.known().filter(|_| exists);
         let etcd = observed.etcd.known().filter(|_| exists);
         let vmi = observed.instances.get(name);
@@ -122,7 +123,7 @@ impl<'a> Assembler<'_, 'a> {
             node: guest.and_then(|guest| guest.nodes.get(name)),
             member: etcd
                 .and_then(|etcd| etcd.members.iter().find(|m| is_member_of(m, name, service))),
-            previous: recorded(self.previous).find(|machine| machine.name == name),
+            previous,
             console: observed.consoles.get(name).map_or(&[], Vec::as_slice),
             asked: !self.initialised || (guest.is_some() && (etcd.is_some() || !control_plane)),
             boot_age: SignedDuration::ZERO,

@@ -46,11 +46,18 @@ impl World {
     /// Live migration has the preconditions of an eviction, and runs one at a time per role.
     pub(super) fn check_migration(&mut self, machine: &str) {
         self.check_eviction(machine);
+        // A migration fails only some time after its VMI has gone.
+        let runs = |name: &String| {
+            self.objects
+                .vmis
+                .get(name)
+                .is_some_and(|vmi| vmi.phase == "Running")
+        };
         let all = self.objects.migrations.values().map(|t| &t.migration);
         let other = all
             .filter(|migration| migration.progress == Progress::Moves)
             .filter_map(|migration| migration.meta.machine.clone())
-            .filter(|other| other != machine && self.can_migrate(other))
+            .filter(|other| other != machine && runs(other))
             .find(|other| role_of(other) == role_of(machine));
         if let Some(other) = other {
             self.violate(format!(
