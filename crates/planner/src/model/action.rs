@@ -155,19 +155,20 @@ impl CaKind {
 }
 
 /// The kubeadm command that bootstraps a machine.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FirstBoot {
     /// `kubeadm init`, on the first control-plane machine.
     Init,
     /// `kubeadm join --control-plane`.
     JoinControlPlane,
     /// `kubeadm join`.
+    #[default]
     JoinWorker,
 }
 
 /// Inputs for a machine's user-data. Plans hold no keys or tokens: the operator reads or generates
 /// them during execution.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct UserData {
     /// Name of the machine.
     pub machine: String,
