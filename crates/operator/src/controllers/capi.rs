@@ -63,9 +63,9 @@ const CAPK_RETRY: Duration = Duration::from_secs(10);
 /// How long progress-only status changes are batched.
 const STATUS_DELAY: Duration = Duration::from_secs(10);
 
-/// From what the provider learns how the management cluster drains hosts and assigns addresses.
+/// Tells the provider how the management cluster drains hosts and assigns addresses.
 #[derive(Clone, Debug, Default)]
-pub struct Site {
+pub(crate) struct Site {
     pub(crate) stores: SiteStores,
     pub(crate) limits: guestcluster_planner::load_balancers::Limits,
 }

@@ -48,3 +48,18 @@ methods! {
     guestcluster_operator::wiring::Installed { ask }
     guestcluster_operator::wiring::Wiring { new }
 }
+
+// It has no default, so a caller names every field.
+const _: fn(guestcluster_operator::capi::Parts) = |config| {
+    let guestcluster_operator::capi::Parts {
+        client: _,
+        priority_classes: _,
+        hosts: _,
+        maintenances: _,
+        bridged: _,
+        forecast: _,
+        secrets: _,
+        writers: _,
+        leader: _,
+    } = config;
+};

@@ -23,8 +23,6 @@ pub struct ProviderConfig {
     pub priority_classes: Store<PartialObjectMeta<PriorityClass>>,
     /// Hosts.
     pub hosts: Store<HostNode>,
-    /// The rest of the management cluster.
-    pub site: super::Site,
     /// HostMaintenances.
     pub maintenances: Store<HostMaintenance>,
     /// Shares the provider's machines with the other controllers.
@@ -47,11 +45,14 @@ impl std::fmt::Debug for ProviderConfig {
 
 /// Runs the Cluster API provider until shutdown.
 pub async fn serve(config: ProviderConfig, health: &Health, shutdown: &Shutdown) {
+    let mut site = super::Site::default();
+    site.stores.hosts = config.hosts.clone();
+    site.stores.maintenances = config.maintenances.clone();
     let provider = super::Provider {
         client: config.client,
         priority_classes: config.priority_classes,
         hosts: config.hosts,
-        site: config.site,
+        site,
         maintenances: config.maintenances,
         bridged: config.bridged,
         analyzer: config.forecast,
