@@ -30,7 +30,7 @@ pub struct Options {
     #[arg(long, default_value = "demo")]
     infra: String,
     /// GuestCluster manifest to apply instead of examples/demo.yaml. IMAGE in it is replaced with the
-    /// built node image.
+    /// built node image. The demo waits for the guest `demo` in the namespace `demo`.
     #[arg(long)]
     file: Option<PathBuf>,
     /// Compile the current Kubernetes and Helm, instead of taking older ones from conda-forge.
