@@ -63,3 +63,9 @@ const _: fn(guestcluster_operator::capi::Parts) = |config| {
         leader: _,
     } = config;
 };
+
+// One private field would forbid this syntax.
+const _: fn() -> guestcluster_operator::memory::Memory = || guestcluster_operator::memory::Memory {
+    rewrite: None,
+    ..Default::default()
+};

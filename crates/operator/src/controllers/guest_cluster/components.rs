@@ -29,7 +29,7 @@ const DRY_RUN_INTERVAL: Duration = Duration::from_secs(20);
 
 /// What is remembered between reconciles, while the guest is reachable.
 #[derive(Debug, Default)]
-pub(super) struct Watch {
+pub struct Watch {
     found: Components,
     read: Option<Instant>,
     leases: [leases::Renewals; CONTROLLERS.len()],

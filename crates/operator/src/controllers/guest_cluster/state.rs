@@ -36,9 +36,9 @@ pub struct ClusterState {
     /// Kinds of guest writes that pause, because one failed slowly.
     pub timed_out: BTreeSet<&'static str>,
     /// When that pause ends.
-    pub(super) timed_out_until: Option<Instant>,
+    pub timed_out_until: Option<Instant>,
     /// What keeps the guest's components from working.
-    pub(super) components: super::components::Watch,
+    pub components: super::components::Watch,
     /// Background etcd maintenance.
     pub etcd_tasks: EtcdTasks,
     /// Name conflicts: the other owner, and the time of detection.
@@ -60,7 +60,7 @@ pub struct ClusterState {
     /// Why user-data cannot be rendered, by pool.
     pub user_data_errors: BTreeMap<String, String>,
     /// The first such pool of a waiting edit, with its error.
-    pub(super) next_user_data_error: Option<String>,
+    pub next_user_data_error: Option<String>,
     /// The digest of the files from Secrets and ConfigMaps, by pool.
     pub files_digests: BTreeMap<String, String>,
     /// For which generation of the spec that was checked, and when.
