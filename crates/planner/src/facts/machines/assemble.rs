@@ -81,23 +81,14 @@ impl<'a> Assembler<'_, 'a> {
         let pool = meta.pool.as_ref()?;
         let control_plane = pool == names::CONTROL_PLANE_POOL;
         let service = observed.services.get(name);
-        // Ignore a guest whose `kubeadm init` is unfinished. Nothing can join it, and its first
-        // machine must be replaced if init is interrupted. It also stays ignored if init finishes while
-        // that machine is being removed.
         let previous = recorded(self.previous).find(|machine| machine.name == name);
-        let is_given_up = previous.is_some_and(|p| p.phase == Phase::Leaving.as_str());
-        let exists = self.initialised || !(observed.init_unfinished || is_given_up);
+        let exists = self.guest_exists(previous.map(|machine| machine.phase.as_str()));
         let guest = observed.guest.known().filter(|_| exists);
         let etcd = observed.etcd.known().filter(|_| exists);
         let vmi = observed.instances.get(name);
         let host = vmi.and_then(|vmi| vmi.host.as_ref());
-        let is_ready = |host: &String| {
-            observed
-                .infra
-                .hosts
-                .iter()
-                .any(|h| h.name == *host && h.ready)
-        };
+        let hosts = &observed.infra.hosts;
+        let is_ready = |host: &String| hosts.iter().any(|h| h.name == *host && h.ready);
         let has_live_host = host.is_some_and(is_ready);
         let ordinal = names::ordinal(&self.desired.identity.name, pool, name);
         // Labels are not enough: the name must match too, unless the machine was adopted.
@@ -143,6 +134,13 @@ impl<'a> Assembler<'_, 'a> {
         };
         self.judge(&mut view);
         Some(view)
+    }
+
+    /// Ignores a guest whose `kubeadm init` is unfinished. Nothing can join it, and its first machine
+    /// must be replaced if init is interrupted. It stays ignored if init finishes during that removal.
+    fn guest_exists(&self, previous_phase: Option<&str>) -> bool {
+        let is_given_up = previous_phase == Some(Phase::Leaving.as_str());
+        self.initialised || !(self.observed.init_unfinished || is_given_up)
     }
 
     /// Sets the fields that are derived from the others.
