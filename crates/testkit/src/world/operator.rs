@@ -54,7 +54,7 @@ impl Executor for Run<'_> {
             _ => (true, Outcome::Done),
         };
         let (world, mut result) = (&mut *self.world, Ok(()));
-        if let Action::RemoveEtcdMember { machine, .. } = action {
+        if let Some(machine) = action.needs_same_instance() {
             // The operator reads the VMI again first.
             let known = self
                 .observed
@@ -65,6 +65,10 @@ impl Executor for Run<'_> {
             let own = live.filter(|vmi| vmi.meta.machine.is_some());
             if own.is_some_and(|vmi| Some(&vmi.meta.uid) != known) {
                 return Outcome::Stop;
+            }
+            // KubeVirt refuses to migrate a VMI that does not exist.
+            if live.is_none() && matches!(action, Action::Create(_)) {
+                return Outcome::Failed;
             }
         }
         if takes_effect {

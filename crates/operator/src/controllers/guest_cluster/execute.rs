@@ -211,6 +211,9 @@ async fn execute_action(
         run,
         action,
     };
+    if let Some(machine) = action.needs_same_instance() {
+        disruption::ensure_not_restarted(objects, machine).await?;
+    }
     match action {
         Action::AddFinalizer => objects.add_finalizer().await,
         Action::RemoveFinalizer => objects.remove_finalizer().await,
@@ -272,7 +275,6 @@ async fn execute_action(
         Action::RuleOutMigration { pod, .. } => disruption::rule_out_migration(objects, pod).await,
         Action::Evict { pods, .. } => disruption::evict(guest, pods, state).await,
         Action::RemoveEtcdMember { id, machine } => {
-            disruption::ensure_not_restarted(objects, machine).await?;
             etcd::execute::remove_member(guests, run, *id, machine).await
         }
         Action::MoveLeader { from, to } => etcd::execute::move_leader(guests, run, from, *to).await,

@@ -9,6 +9,18 @@ use super::object::Kind;
 use super::{Action, FirstBoot};
 
 impl Action {
+    /// Returns the machine whose VMI must still be the observed one. These writes have no
+    /// precondition that could say so.
+    pub fn needs_same_instance(&self) -> Option<&str> {
+        match self {
+            Self::RemoveEtcdMember { machine, .. } => Some(machine),
+            Self::Create(object) if object.kind == Kind::Migration => {
+                object.body["spec"]["vmiName"].as_str()
+            }
+            _ => None,
+        }
+    }
+
     /// Returns whether this action must be skipped if `earlier` failed or was skipped.
     pub fn depends_on(&self, earlier: &Self) -> bool {
         let same_machine = || self.machine().is_some() && self.machine() == earlier.machine();

@@ -106,7 +106,7 @@ pub(super) async fn set_hibernated(
     objects.patch_metadata(vm, patch).await
 }
 
-/// A machine that has restarted since it was observed rejoins and serves again by itself.
+/// A machine that has restarted since it was observed serves again by itself, maybe on another host.
 pub(super) async fn ensure_not_restarted(objects: Objects<'_>, machine: &str) -> Result<(), Error> {
     if !can_name_machine(machine) {
         return Ok(());
