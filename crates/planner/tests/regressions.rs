@@ -1,12 +1,15 @@
 //! Regression tests for bugs found by simulation.
 
+use guestcluster_api::labels::Role;
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_planner::Action;
 use guestcluster_planner::machines::recorded;
 use guestcluster_planner::observed::Probe;
 use guestcluster_testkit::build::ClusterBuilder;
 use guestcluster_testkit::model::RECONCILE;
-use guestcluster_testkit::{ReconcileFault, Step, Transition, World, cluster, guest_infra};
+use guestcluster_testkit::{
+    ReconcileFault, RestoreKind, Step, Transition, World, cluster, guest_infra, pairs,
+};
 
 const MAX_TICKS: u32 = 2400;
 
@@ -543,4 +546,65 @@ fn deletion_reports_nothing_as_not_yet_created() {
         }
         world.cluster().is_none()
     });
+}
+
+#[test]
+fn finishes_the_removal_of_a_member_that_has_no_node_yet() {
+    let mut had_no_node = false;
+    for seed in 0..16 {
+        let mut world = World::new(seed, cluster("prod").control_plane(1).build());
+        settle(&mut world);
+        world.step(Step::Replace(Role::ControlPlane, true));
+        run_until(&mut world, |world| {
+            world.log().contains("prod-cp-2 reaches Voter")
+        });
+        world.step(Step::Replace(Role::ControlPlane, false));
+        let is_removed = (0..MAX_TICKS).any(|round| {
+            world.advance(u32::from(round % 4 == 3));
+            world.reconcile(ReconcileFault::None);
+            world.log().contains("RemoveEtcdMember")
+        });
+        assert!(is_removed, "{}", world.log());
+        had_no_node |= !world.has_node("prod-cp-2");
+        world.step(Step::Replace(Role::ControlPlane, true));
+        world.reconcile(ReconcileFault::None);
+        let log = world.log();
+        assert!(log.contains("Delete VirtualMachine prod-cp-2"), "{log}");
+        settle(&mut world);
+    }
+    assert!(had_no_node);
+}
+
+#[test]
+fn does_not_migrate_a_machine_that_has_just_restarted() {
+    let mut world = settled(prod().migratable());
+    world.step(Step::Rebalance(0));
+    let migrated = |plan: &guestcluster_planner::Plan| {
+        let mut actions = plan.actions.iter();
+        actions.find_map(|action| action.needs_same_instance().map(str::to_owned))
+    };
+    let machine = (0..MAX_TICKS).find_map(|_| {
+        world.advance(1);
+        migrated(&world.reconcile(ReconcileFault::Crash(0))).or_else(|| {
+            world.reconcile(ReconcileFault::None);
+            None
+        })
+    });
+    world.power_cycle(machine.as_ref().unwrap());
+    let stale = world.reconcile(ReconcileFault::StaleCache);
+    assert_eq!(migrated(&stale), machine);
+    assert!(world.observe().migrations.is_empty(), "{}", world.log());
+    settle(&mut world);
+}
+
+#[test]
+fn restore_to_another_host_replaces_the_workers_with_cause() {
+    let mut world = pairs::guest(3, true).seeded(11);
+    world.step(Step::Restore(RestoreKind::Plain));
+    world.step(Step::Rename(1));
+    run_until(&mut world, |world| {
+        world.restore_phase() == Some(RestorePhase::Completed)
+    });
+    assert!(!world.running().iter().any(|name| name == "prod-general-1"));
+    assert_eq!(world.needless_removal(), None, "{}", world.log());
 }

@@ -2,10 +2,11 @@
 //!
 //! This holds only while the operator's view is current, so it is not a violation: a test asks for it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use guestcluster_api::labels::Role;
+use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::{GuestCluster, GuestClusterSpec, GuestClusterStatus, names};
 use guestcluster_planner::action::{Action, Kind};
 use guestcluster_planner::machines::recorded;
@@ -21,6 +22,8 @@ pub(in crate::world) struct Causes {
     inputs: BTreeMap<String, u64>,
     /// The least that the autoscaler has asked for, or that a spec has allowed it.
     elastic_size: Option<i64>,
+    /// The workers that could not reach the endpoint that the last restore began with.
+    cut_off: BTreeSet<String>,
     needless: Option<String>,
 }
 
@@ -61,6 +64,13 @@ impl World {
 
     /// Checks the step of a removal that cannot be undone. `status` is that of its plan.
     pub(in crate::world) fn check_cause(&mut self, status: &GuestClusterStatus, action: &Action) {
+        if self.restore_phase() == Some(RestorePhase::Verifying)
+            && let Some(cluster) = self.in_force()
+        {
+            let machines = self.objects.vms.keys();
+            let cut_off = machines.filter(|name| self.uses_old_host(&cluster.spec, name));
+            self.invariants.causes.cut_off = cut_off.cloned().collect();
+        }
         let name = match action {
             Action::WriteUserData(data) => {
                 let made = self.in_force().map(|c| inputs(&c.spec, &data.pool));
@@ -95,7 +105,7 @@ impl World {
         let (cluster, pool) = (self.in_force()?, vm.meta.pool.as_deref()?);
         Some(match reason {
             _ if cluster.metadata.deletion_timestamp.is_some() => true,
-            "Restore" => !self.is_in_backup(name),
+            "Restore" => !self.is_in_backup(name) || self.invariants.causes.cut_off.contains(name),
             "Surplus" => self.exceeds_size(&cluster.spec, pool),
             "Outdated" => self.is_outdated(&cluster, pool, name)?,
             "Displaced" => vm.meta.adopted,
@@ -121,6 +131,13 @@ impl World {
         own.count() > usize::try_from(size).unwrap_or_default()
     }
 
+    fn uses_old_host(&self, spec: &GuestClusterSpec, name: &str) -> bool {
+        let user_data = self.objects.secrets.get(&names::user_data_secret(name));
+        let server = user_data.and_then(|secret| secret.server.as_ref());
+        let mut both = spec.control_plane.endpoint.host.iter().zip(server);
+        both.any(|(host, server)| !server.starts_with(&format!("{host}:")))
+    }
+
     fn is_outdated(&self, cluster: &GuestCluster, pool: &str, name: &str) -> Option<bool> {
         let (spec, secrets) = (&cluster.spec, &self.objects.secrets);
         let own = secrets.get(&names::user_data_secret(name))?;
@@ -128,10 +145,6 @@ impl World {
         let disk = self.objects.disks.get(&names::root_disk(name))?;
         let left = self.machines[name].expires.duration_since(self.now);
         let request = format!("replace.guestcluster.dev/{name}");
-        // A worker that joins while the endpoint changes still gets the old host.
-        let (host, server) = (&spec.control_plane.endpoint.host, own.server.as_ref());
-        let uses_old_host = (host.iter().zip(server))
-            .any(|(host, server)| !server.starts_with(&format!("{host}:")));
         let mut annotations = cluster.metadata.annotations.iter();
         Some(
             self.invariants.causes.inputs.get(name) != Some(&inputs(spec, pool))
@@ -139,7 +152,8 @@ impl World {
                 || self.images.get(name) != Some(&spec.version)
                 || disk.node_image.is_some() != spec.image.is_baked()
                 || own.keys != current.keys
-                || (role_of(name) == Role::Worker && uses_old_host)
+                // A worker that joins while the endpoint changes still gets the old host.
+                || (role_of(name) == Role::Worker && self.uses_old_host(spec, name))
                 || (role_of(name) == Role::ControlPlane && left < self.certificate_life() / 3)
                 || annotations.any(|all| all.contains_key(&request)),
         )
