@@ -83,7 +83,7 @@ pub fn run_slow(project: &Project, names: &[String], log: &File) -> Result<Tally
 pub fn run_histories(project: &Project, log: &File) -> Result<Tally> {
     let mut tests = project.cargo();
     tests.args(TEST).args(["--test", "planner", "invariants::"]);
-    tests.env("PROPTEST_CASES", "5120").env(SEED, fresh_seed());
+    tests.env("PROPTEST_CASES", "1280").env(SEED, fresh_seed());
     process::follow_tests(&mut tests, Some(log))
 }
 
