@@ -485,15 +485,23 @@ fn deletion_reports_nothing_as_not_yet_created() {
     });
 }
 
-#[test]
-fn finishes_the_removal_of_a_member_that_has_no_node_yet() {
+#[rstest::rstest]
+#[case::at_once(|_: &mut World| {})]
+#[case::while_another_is_down(|world: &mut World| world.power_cycle("prod-cp-2"))]
+#[case::after_a_failed_probe(|world: &mut World| {
+    let mut observed = world.observe();
+    observed.etcd = Probe::Unreachable("timed out".to_owned());
+    let (plan, _) = world.dry_run_with(&observed);
+    assert!(plan.departures.unwrap().contains_key("prod-cp-4"));
+})]
+fn finishes_the_removal_of_a_member_that_has_no_node_yet(#[case] disturb: fn(&mut World)) {
     let mut had_no_node = false;
     for seed in 0..16 {
-        let mut world = World::new(seed, cluster("prod").control_plane(1).build());
+        let mut world = World::new(seed, cluster("prod").control_plane(3).build());
         settle(&mut world);
         world.step(Step::Replace(Role::ControlPlane, true));
         run_until(&mut world, |world| {
-            world.log().contains("prod-cp-2 reaches Voter")
+            world.log().contains("prod-cp-4 reaches Voter")
         });
         world.step(Step::Replace(Role::ControlPlane, false));
         let is_removed = (0..MAX_TICKS).any(|round| {
@@ -502,11 +510,12 @@ fn finishes_the_removal_of_a_member_that_has_no_node_yet() {
             world.log().contains("RemoveEtcdMember")
         });
         assert!(is_removed, "{}", world.log());
-        had_no_node |= !world.has_node("prod-cp-2");
+        had_no_node |= !world.has_node("prod-cp-4");
+        disturb(&mut world);
         world.step(Step::Replace(Role::ControlPlane, true));
-        world.reconcile(ReconcileFault::None);
+        reconcile(&mut world, 2);
         let log = world.log();
-        assert!(log.contains("Delete VirtualMachine prod-cp-2"), "{log}");
+        assert!(log.contains("Delete VirtualMachine prod-cp-4"), "{log}");
         settle(&mut world);
     }
     assert!(had_no_node);

@@ -137,6 +137,11 @@ impl MachineView<'_> {
         self.is_bootstrapped() || self.was_in(&[Phase::Joined, Phase::Ready, Phase::Unhealthy])
     }
 
+    /// Returns whether an earlier reconcile saw it in etcd, which it enters before it has a Node.
+    pub(crate) fn was_member(&self) -> bool {
+        self.joined_before() || self.previous.is_some_and(|p| p.etcd_member.is_some())
+    }
+
     /// Returns whether the previous status had one of these phases.
     fn was_in(&self, phases: &[Phase]) -> bool {
         self.previous

@@ -74,7 +74,7 @@ pub(crate) fn disruption_blocker(
         return Some("etcd to become reachable".to_owned());
     };
     // The member is already removed. Finish, or this machine would block the recovery of others.
-    if machine.member.is_none() && machine.joined_before() {
+    if machine.member.is_none() && machine.was_member() {
         return None;
     }
     if context.observed.etcd_maintenance.running {

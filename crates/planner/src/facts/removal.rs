@@ -119,11 +119,9 @@ pub(crate) fn activity(
 /// Returns whether the machine's removal has taken it out of etcd.
 pub(crate) fn is_irreversible(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     let is_member = machine.member.is_some() || context.observed.etcd.known().is_none();
-    // A joining machine is a member before it has a Node.
-    let was_member = machine.previous.is_some_and(|p| p.etcd_member.is_some());
     machine.removal_reason().is_some()
         && machine.role == Role::ControlPlane
-        && (was_member || machine.joined_before())
+        && machine.was_member()
         && !is_member
 }
 

@@ -121,7 +121,7 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
 fn may_have_left_etcd(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     machine.role == Role::ControlPlane
         && machine.removal_reason().is_some()
-        && machine.joined_before()
+        && machine.was_member()
         && !machine.is_stopped()
         && context.observed.etcd.known().is_none()
 }
