@@ -145,6 +145,9 @@ impl World {
         let disk = self.objects.disks.get(&names::root_disk(name))?;
         let left = self.machines[name].expires.duration_since(self.now);
         let request = format!("replace.guestcluster.dev/{name}");
+        // A member gets its SANs when it joins, which can be long after it was made.
+        let mut host = spec.control_plane.endpoint.host.iter();
+        let lacks_san = host.any(|host| !self.machines[name].sans.contains(host));
         let mut annotations = cluster.metadata.annotations.iter();
         Some(
             self.invariants.causes.inputs.get(name) != Some(&inputs(spec, pool))
@@ -155,6 +158,7 @@ impl World {
                 // A worker that joins while the endpoint changes still gets the old host.
                 || (role_of(name) == Role::Worker && self.uses_old_host(spec, name))
                 || (role_of(name) == Role::ControlPlane && left < self.certificate_life() / 3)
+                || (role_of(name) == Role::ControlPlane && lacks_san)
                 || annotations.any(|all| all.contains_key(&request)),
         )
     }
