@@ -44,6 +44,13 @@ impl Action {
             (Self::Create(_) | Self::WriteUserData(_), Self::Create(object)) => {
                 object.kind == Kind::VirtualMachine && same_machine()
             }
+            // A disk without user-data counts as one that never booted.
+            (Self::Delete { object: disk, .. }, Self::Delete { object, .. })
+                if (disk.kind, object.kind) == (Kind::DataVolume, Kind::Secret) =>
+            {
+                let prefix = object.name.strip_suffix("user-data");
+                prefix.is_some_and(|machine| disk.name.starts_with(machine))
+            }
             // A machine is forgotten with its Service, which would leak the EndpointSlice.
             (Self::Delete { object: first, .. }, Self::Delete { object, .. }) => first.name == object.name,
             _ => self.disruptive() && same_machine(),
