@@ -55,6 +55,11 @@ pub(crate) fn sets_provider(template: &Value) -> bool {
     !settings["oidc"].is_null() || PROVIDER_FLAGS.into_iter().any(is_set)
 }
 
+/// Returns whether this flag of the API server is removed with the provider.
+pub(crate) fn is_provider_flag(flag: &str) -> bool {
+    flag.starts_with("oidc-") || flag.starts_with("authentication-")
+}
+
 /// Returns whether an API server may still accept a provider, although these settings have none.
 pub(crate) fn is_provider_removed(settings: &ControlPlane, status: &GuestClusterStatus) -> bool {
     status.access.as_ref().is_some_and(|own| own.provider) && !has_provider(settings)

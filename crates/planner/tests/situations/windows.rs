@@ -172,6 +172,23 @@ fn removal_of_the_identity_provider_does_not_wait() {
     assert!(world.awaits_window() && !world.status().access.unwrap().provider);
 }
 
+#[test]
+fn other_flags_wait_while_the_identity_provider_is_removed() {
+    fn flags(spec: &mut GuestClusterSpec, flags: serde_json::Value) {
+        spec.control_plane.api_server.extra_args = from_value(flags).unwrap();
+    }
+    let oidc = json!({ "oidc-issuer-url": "https://sso.example", "oidc-client-id": "guest" });
+    let mut world = outdated(weekly().with(|spec| flags(spec, oidc)));
+    let before = instances(&world);
+    world.edit(|cluster| flags(&mut cluster.spec, json!({ "v": "4" })));
+    assert_eq!(stopped(&mut world, &before), ["prod-cp-1"]);
+    assert!(world.awaits_window() && !world.status().access.unwrap().provider);
+    let in_force = world.in_force().unwrap();
+    assert!(in_force.spec.control_plane.api_server.extra_args.is_empty());
+    let waiting = world.status().revision.unwrap().waiting;
+    assert!(waiting.contains(&"controlPlane.apiServer".to_owned()));
+}
+
 /// Sets the version, and says whether the guest and its pool name an image.
 fn set_release(spec: &mut GuestClusterSpec, version: &str, named: (bool, bool)) {
     let image = |name| Image {

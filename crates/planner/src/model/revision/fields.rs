@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::model::access::has_provider;
+use crate::model::access::{has_provider, is_provider_flag};
 
 const POOL: &str = "workers[].";
 /// Where an identity provider is configured.
@@ -58,16 +58,26 @@ fn pool<'a>(spec: &'a GuestClusterSpec, name: &str) -> Option<&'a WorkerPool> {
     spec.workers.iter().find(|pool| pool.name == name)
 }
 
+/// Returns the running revision without a provider that the candidate removes, which must not wait.
+fn withdrawn(running: &GuestClusterSpec, candidate: &GuestClusterSpec) -> GuestClusterSpec {
+    let mut spec = running.clone();
+    let (own, next) = (&mut spec.control_plane, &candidate.control_plane);
+    if has_provider(own) && !has_provider(next) {
+        own.oidc = None;
+        own.api_server.extra_args.retain(|flag, _| {
+            !is_provider_flag(flag) || next.api_server.extra_args.contains_key(flag)
+        });
+    }
+    spec
+}
+
 /// Returns the candidate with the running revision's value in each field that waits, and those fields.
 pub(crate) fn hold(
     candidate: &GuestClusterSpec,
     running: &GuestClusterSpec,
     status: &GuestClusterStatus,
 ) -> Option<(GuestClusterSpec, Vec<String>)> {
-    let withdraws = has_provider(&running.control_plane) && !has_provider(&candidate.control_plane);
-    let (mut spec, fields) = take(candidate, running, "", |path| {
-        !(withdraws && PROVIDER.contains(&path))
-    })?;
+    let (mut spec, fields) = take(candidate, &withdrawn(running, candidate), "", |_| true)?;
     let mut waiting: Vec<_> = fields.into_iter().map(str::to_owned).collect();
     // A group of the next issuer may have other members at the present one.
     let issuers = spec

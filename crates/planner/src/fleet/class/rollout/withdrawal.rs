@@ -8,7 +8,7 @@ use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::refresh::with_refresh;
-use crate::model::access::{has_provider, sets_provider};
+use crate::model::access::{has_provider, is_provider_flag, sets_provider};
 use crate::model::window::{Calendar, opening};
 
 /// Ends the revision's name, so that rolling the same one out again returns the access.
@@ -65,8 +65,7 @@ fn withdraw(applied: &AppliedClass, own: &GuestClusterSpec, new: &Value) -> Opti
             .as_object()
             .into_iter()
             .flatten();
-        let flags = flags
-            .filter(|(flag, _)| flag.starts_with("oidc-") || flag.starts_with("authentication-"));
+        let flags = flags.filter(|(flag, _)| is_provider_flag(flag));
         let flags: Value = flags.map(|(flag, _)| (flag, Value::Null)).collect();
         patch["controlPlane"] = json!({ "oidc": null, "apiServer": { "extraArgs": flags } });
         allowed.clear();
