@@ -60,6 +60,9 @@ fn one_and(cases: &mut Vec<Case<'_>>, matches: fn(&Case<'_>) -> bool) {
 fn check(base: &str, circumstances: Circumstances, select: fn(&mut Vec<Case<'_>>)) {
     #[allow(clippy::disallowed_methods, reason = "selects tests")]
     let only = std::env::var("GUESTCLUSTER_FIELDS").ok();
+    // A comma before a space is part of a name.
+    let plain = |text: &str| text.replace(", ", " ");
+    let only = only.as_deref().map(plain);
     let (edits, intended) = (edits(base), Intended::load());
     let mut fields: Vec<_> = edits
         .iter()
@@ -67,7 +70,9 @@ fn check(base: &str, circumstances: Circumstances, select: fn(&mut Vec<Case<'_>>
         .collect();
     for cases in &mut fields {
         match &only {
-            Some(only) => cases.retain(|case| only.split(',').any(|part| case.name.contains(part))),
+            Some(only) => {
+                cases.retain(|case| only.split(',').any(|part| plain(&case.name).contains(part)))
+            }
             None => select(cases),
         }
     }

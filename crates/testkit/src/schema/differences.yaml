@@ -87,6 +87,16 @@
 - cases: ["workers[]*Beside(RestorePatch", classRef*Beside(RestorePatch]
   lines: [MachineSet prod.elastic/metadata/annotations]
 
+# The edits that those two apply decide whether the pool can live-migrate.
+- cases:
+    - "workers[].devices*Beside(Replace"
+    - "workers[].devices*Beside(RestorePatch"
+    - "workers[].machine.*Disk*Beside(Replace"
+    - "workers[].machine.*Disk*Beside(RestorePatch"
+  lines: [MigrationPolicy tenant-a.prod]
+- cases: ["workers[].devices*Beside(Replace"]
+  lines: ["done: status LiveMigratable"]
+
 # These scale the pool of the new name, whose machines may have another size. It does not exist yet.
 - cases: ["workers[].name*Beside(Scale", "workers[].name*Beside(RejectedEdit"]
   lines: [""]

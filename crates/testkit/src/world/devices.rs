@@ -7,19 +7,24 @@ use guestcluster_planner::observed::{Host, Quantity};
 use super::World;
 
 impl World {
+    /// Keeps the device requests of a new VM, which later edits of its pool do not change.
+    pub(super) fn note_devices(&mut self, machine: &str, vm: &serde_json::Value) {
+        let devices = &vm["spec"]["template"]["spec"]["domain"]["devices"];
+        let lists = ["gpus", "hostDevices"].map(|kind| devices[kind].as_array());
+        let units = lists.into_iter().flatten().flatten();
+        let names = units.filter_map(|unit| unit["deviceName"].as_str().map(str::to_owned));
+        self.objects
+            .devices
+            .insert(machine.to_owned(), names.collect());
+    }
+
     /// Returns a machine's device requests.
     pub(super) fn devices_of(&self, machine: &str) -> BTreeMap<String, u64> {
-        let vmi = self.objects.vmis.get(machine);
-        let pool = vmi.and_then(|vmi| vmi.meta.pool.as_ref());
-        let all = self
-            .cluster
-            .iter()
-            .flat_map(|cluster| &cluster.spec.workers);
-        let own = all.filter(|spec| Some(&spec.name) == pool);
-        let devices = own.flat_map(|spec| &spec.devices);
-        let counted = devices.map(|device| (device.device_name.clone(), device.count));
-        let counted = counted.filter_map(|(name, count)| Some((name, u64::try_from(count).ok()?)));
-        counted.collect()
+        let mut counts = BTreeMap::new();
+        for name in self.objects.devices.get(machine).into_iter().flatten() {
+            *counts.entry(name.clone()).or_default() += 1;
+        }
+        counts
     }
 
     /// Whether the host has enough free devices for the machine.

@@ -142,7 +142,11 @@ fn edit(spec: &mut GuestClusterSpec, step: Step) {
         }
         Step::RenamePool(is_renamed) => {
             for pool in pools.take(1) {
-                pool.name = String::from(if is_renamed { "renamed" } else { "general" });
+                let name = if is_renamed { "renamed" } else { "general" };
+                for path in spec.class_ref.iter_mut().flat_map(|own| &mut own.explicit) {
+                    *path = path.replace(&format!("[{}]", pool.name), &format!("[{name}]"));
+                }
+                name.clone_into(&mut pool.name);
             }
         }
         Step::ReplaceWorkers(surge, unavailable) => {

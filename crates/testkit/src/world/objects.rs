@@ -38,6 +38,8 @@ pub(super) struct Objects {
     pub(super) vmis: BTreeMap<String, Vmi>,
     /// The bridged VMs that may live-migrate.
     pub(super) keep_address: std::collections::BTreeSet<String>,
+    /// The host devices of each VM, with a name for each unit.
+    pub(super) devices: BTreeMap<String, Vec<String>>,
     pub(super) migrations: BTreeMap<String, MigrationState>,
     pub(super) migration_policies: BTreeMap<String, MigrationPolicy>,
     pub(super) network_policies: BTreeMap<String, NetworkPolicy>,
@@ -206,6 +208,7 @@ impl World {
                 {
                     self.objects.keep_address.insert(name.clone());
                 }
+                self.note_devices(&name, body);
                 self.objects.vms.insert(name, vm);
             }
             Kind::DataVolume if name.contains("-pv-") => self.clone_volume(object, meta),
