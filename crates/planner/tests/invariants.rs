@@ -187,7 +187,7 @@ fn check_invariants(world: &World) -> Result<(), TestCaseError> {
 }
 
 /// An evicted machine stays ready until it has stopped or migrated, and the first backup and a class's
-/// rollout begin only once the guest is ready. The lasting record follows status by one reconcile.
+/// rollout begin only once the guest is ready.
 fn settles(world: &mut World, max_ticks: u32) -> bool {
     for _ in 0..max_ticks {
         let is_settled = world.run_until_settled(max_ticks);
@@ -202,8 +202,9 @@ fn settles(world: &mut World, max_ticks: u32) -> bool {
                 .all(|migration| migration.progress != Progress::Moves)
             && !world.has_backup_in_progress()
             && world.unfinished_work().is_none()
-            && world.is_idle()
         {
+            // The lasting record follows status by one reconcile.
+            world.reconcile(ReconcileFault::None);
             return true;
         }
     }

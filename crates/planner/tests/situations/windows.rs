@@ -180,7 +180,8 @@ fn other_flags_wait_while_the_identity_provider_is_removed() {
     let oidc = json!({ "oidc-issuer-url": "https://sso.example", "oidc-client-id": "guest" });
     let mut world = outdated(weekly().with(|spec| flags(spec, oidc)));
     let before = instances(&world);
-    world.edit(|cluster| flags(&mut cluster.spec, json!({ "v": "4" })));
+    let rest = json!({ "v": "4", "oidc-client-id": "guest" });
+    world.edit(|cluster| flags(&mut cluster.spec, rest));
     assert_eq!(stopped(&mut world, &before), ["prod-cp-1"]);
     assert!(world.awaits_window() && !world.status().access.unwrap().provider);
     let in_force = world.in_force().unwrap();

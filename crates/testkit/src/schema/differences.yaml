@@ -89,13 +89,15 @@
 
 # The edits that those two apply decide whether the pool can live-migrate.
 - cases:
-    - "workers[].devices*Beside(Replace"
-    - "workers[].devices*Beside(RestorePatch"
-    - "workers[].machine.*Disk*Beside(Replace"
-    - "workers[].machine.*Disk*Beside(RestorePatch"
-  lines: [MigrationPolicy tenant-a.prod]
-- cases: ["workers[].devices*Beside(Replace"]
-  lines: ["done: status LiveMigratable"]
+    - "devices[].deviceName set Beside(Replace"
+    - "devices[].deviceName set Beside(RestorePatch"
+    - "workers[].machine.dataDisks[].name set Beside(Replace"
+    - "workers[].machine.dataDisks[].name set Beside(RestorePatch"
+  lines: ["MigrationPolicy tenant-a.prod* is nothing, expected"]
+- cases: ["workers[]*.accessMode set Beside(Replace", "workers[]*.accessMode set Beside(RestorePatch"]
+  lines: ["MigrationPolicy tenant-a.prod*, expected nothing"]
+- cases: ["devices[].deviceName set Beside(Replace"]
+  lines: ['done: status LiveMigratable is "False NotMigratable"']
 
 # These scale the pool of the new name, whose machines may have another size. It does not exist yet.
 - cases: ["workers[].name*Beside(Scale", "workers[].name*Beside(RejectedEdit"]

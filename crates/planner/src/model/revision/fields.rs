@@ -61,12 +61,12 @@ fn pool<'a>(spec: &'a GuestClusterSpec, name: &str) -> Option<&'a WorkerPool> {
 /// Returns the running revision without a provider that the candidate removes, which must not wait.
 fn withdrawn(running: &GuestClusterSpec, candidate: &GuestClusterSpec) -> GuestClusterSpec {
     let mut spec = running.clone();
-    let (own, next) = (&mut spec.control_plane, &candidate.control_plane);
-    if has_provider(own) && !has_provider(next) {
+    let own = &mut spec.control_plane;
+    if has_provider(own) && !has_provider(&candidate.control_plane) {
         own.oidc = None;
-        own.api_server.extra_args.retain(|flag, _| {
-            !is_provider_flag(flag) || next.api_server.extra_args.contains_key(flag)
-        });
+        // Also one that the candidate keeps, because no API server starts with it alone.
+        let flags = &mut own.api_server.extra_args;
+        flags.retain(|flag, _| !is_provider_flag(flag));
     }
     spec
 }
