@@ -71,7 +71,7 @@ fn check(base: &str, circumstances: Circumstances, select: fn(&mut Vec<Case<'_>>
     for cases in &mut fields {
         match &only {
             Some(only) => {
-                cases.retain(|case| only.split(',').any(|part| plain(&case.name).contains(part)))
+                cases.retain(|case| only.split(',').any(|part| plain(&case.name).contains(part)));
             }
             None => select(cases),
         }
