@@ -1,6 +1,7 @@
 //! Regression tests for bugs found by simulation.
 
 mod endpoint;
+mod take_back;
 
 use guestcluster_api::labels::Role;
 use guestcluster_api::restore::RestorePhase;
@@ -541,40 +542,4 @@ fn does_not_migrate_a_machine_that_has_just_restarted() {
     assert_eq!(migrated(&stale), machine);
     assert!(world.observe().migrations.is_empty(), "{}", world.log());
     settle(&mut world);
-}
-
-#[rstest::rstest]
-#[case::member(1)]
-#[case::worker(3)]
-fn does_not_take_a_used_disk_for_a_new_one(#[case] index: usize) {
-    let mut world = settled(prod());
-    world.step(Step::Freeze(index));
-    let disk = |action: &Action| match action {
-        Action::Delete { object, .. } => object.name.strip_suffix("-root").map(str::to_owned),
-        _ => None,
-    };
-    let deletion = (0..MAX_TICKS).find_map(|_| {
-        world.advance(1);
-        let mut actions = world.dry_run().0.actions.into_iter().enumerate();
-        let found = actions.find_map(|(index, action)| Some((index, disk(&action)?)));
-        let fault = found.as_ref().map(|own| ReconcileFault::Rejected(own.0));
-        world.reconcile(fault.unwrap_or(ReconcileFault::None));
-        found
-    });
-    let machine = deletion.unwrap().1;
-    let remains = |world: &World| {
-        world
-            .observe()
-            .disks
-            .contains_key(&format!("{machine}-root"))
-    };
-    assert!(remains(&world), "{}", world.log());
-    world.step(Step::LoseStatus);
-    settle(&mut world);
-    assert!(!remains(&world), "{}", world.log());
-    let (log, written) = (
-        world.log(),
-        format!("WriteUserData user-data of {machine} "),
-    );
-    assert_eq!(log.matches(&written).count(), 1, "{log}");
 }

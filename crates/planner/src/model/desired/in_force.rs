@@ -71,6 +71,8 @@ impl Source {
         let parse = |spec: &GuestClusterSpec| {
             let mut cluster = cluster.clone();
             cluster.spec = spec.clone();
+            // A deletion ignores errors, but a guest that it orphans keeps what was promoted.
+            cluster.metadata.deletion_timestamp = None;
             let status = cluster.status.get_or_insert_default();
             (status.edited_spec, status.specs) = (None, None);
             Box::new(Desired::parse(&cluster, settings))
