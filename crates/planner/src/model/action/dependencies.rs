@@ -2,7 +2,7 @@
 //!
 //! Most actions have none, because a step is planned only after its prerequisite was observed.
 
-use guestcluster_api::labels;
+use guestcluster_api::{labels, names};
 
 use super::credentials::CredentialsAction;
 use super::object::Kind;
@@ -48,8 +48,8 @@ impl Action {
             (Self::Delete { object: disk, .. }, Self::Delete { object, .. })
                 if (disk.kind, object.kind) == (Kind::DataVolume, Kind::Secret) =>
             {
-                let prefix = object.name.strip_suffix("user-data");
-                prefix.is_some_and(|machine| disk.name.starts_with(machine))
+                let mut dashes = disk.name.match_indices('-');
+                dashes.any(|(end, _)| names::user_data_secret(&disk.name[..end]) == object.name)
             }
             // A machine is forgotten with its Service, which would leak the EndpointSlice.
             (Self::Delete { object: first, .. }, Self::Delete { object, .. }) => first.name == object.name,
