@@ -206,6 +206,10 @@ pub(crate) fn status(
     initialised: bool,
     now: Timestamp,
 ) -> Option<Box<Revision>> {
+    // A deletion ignores errors, but a guest that it orphans keeps its revision.
+    if desired.source.is_invalid {
+        return previous.revision.clone();
+    }
     let running = desired
         .source
         .running()

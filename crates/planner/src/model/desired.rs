@@ -298,7 +298,7 @@ impl Desired {
             backup: spec.backup.clone(),
             volumes: spec.volumes.clone().unwrap_or_default(),
             template_aliases: template_aliases(cluster),
-            source: Source::of(cluster, settings),
+            source: Source::of(cluster, settings, !errors.is_empty()),
             settings: settings.clone(),
         };
         let errors = desired.errors(errors);

@@ -391,3 +391,25 @@ fn edit_with_a_missing_file_is_reported_and_not_promoted() {
         skip_to(&mut world, OPENING);
     }
 }
+
+#[test]
+fn an_invalid_edit_does_not_outlast_a_take_back() {
+    let mut world = outdated(weekly().with(|spec| spec.deletion.protected = true));
+    let before = instances(&world);
+    world.delete_cluster();
+    // A new pool does not wait, but its correction would.
+    world.edit(|cluster| {
+        let mut pool = cluster.spec.workers[0].clone();
+        (pool.name, pool.replicas) = ("extra".to_owned(), 0);
+        pool.node = from_value(json!({ "trustedCAs": ["corrupt"] })).unwrap();
+        cluster.spec.workers.push(pool);
+    });
+    world.run_until(5, |_, _| false);
+    world.edit(|cluster| cluster.spec.deletion.protected = false);
+    world.step(Step::Orphan);
+    until(&mut world, |world| world.log().contains("created again"));
+    world.edit(|cluster| cluster.spec.workers[1].node = from_value(json!({})).unwrap());
+    assert!(stopped(&mut world, &before).is_empty());
+    assert!(world.awaits_window() && world.is_ready(), "{}", world.log());
+    assert!(world.status().revision.unwrap().waiting.is_empty());
+}

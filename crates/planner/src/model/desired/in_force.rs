@@ -28,6 +28,7 @@ fn rejected_edit(cluster: &GuestCluster) -> Option<Box<Rejection>> {
 
 /// The spec that a [`Desired`] was parsed from, and the one that waits to follow it.
 #[derive(Clone, Debug, Default, PartialEq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Source {
     pub(crate) spec: Arc<GuestClusterSpec>,
     pub(crate) edit: Edit,
@@ -44,6 +45,8 @@ pub struct Source {
     pub(super) candidate: Option<Box<Result<Desired, SpecErrors>>>,
     /// The image refresh of its class, and the tenant's `rolloutAfter` that it may have replaced.
     refresh: Option<(Timestamp, Option<Timestamp>)>,
+    /// `spec` has errors, also if a deletion ignores them.
+    pub(crate) is_invalid: bool,
     /// `spec` is the one from before a held edit.
     pub(crate) is_earlier: bool,
     /// The user asks for a step of a rotation that is not in force.
@@ -57,7 +60,7 @@ pub struct Source {
 }
 
 impl Source {
-    pub(super) fn of(cluster: &GuestCluster, settings: &Settings) -> Self {
+    pub(super) fn of(cluster: &GuestCluster, settings: &Settings, is_invalid: bool) -> Self {
         let (edit, status) = (cluster.restore_edit(), cluster.status.as_ref());
         let edited = status.and_then(|status| status.edited_spec.as_deref());
         let is_verified = status
@@ -104,6 +107,7 @@ impl Source {
                 let own = cluster.requested_spec().rollout_after.as_ref();
                 Some((class.images_after.as_ref()?.0, own.map(|time| time.0)))
             }),
+            is_invalid,
             is_earlier: edited.is_some(),
             has_held_rotation: rotation.is_some() && rotation != cluster.spec.credentials.rotation,
             has_held_provider_removal: access::has_held_provider_removal(cluster),
