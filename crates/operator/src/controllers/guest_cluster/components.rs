@@ -47,6 +47,19 @@ impl Watch {
         is_open.then_some(READ_INTERVAL)
     }
 
+    /// A missing mirror Pod stops a replacement, so an old list must not stand for its absence.
+    fn is_due(&self, observed: &Observed, time: Instant) -> bool {
+        let members = observed
+            .etcd
+            .known()
+            .into_iter()
+            .flat_map(|own| &own.members);
+        let mut voters = members.filter(|own| !own.learner && !own.name.is_empty());
+        let pods = self.found.etcd_pods.as_ref();
+        self.read.is_none_or(|at| time >= at + READ_INTERVAL)
+            || pods.is_some_and(|pods| voters.any(|own| !pods.contains(&own.name)))
+    }
+
     async fn read(&mut self, guests: GuestClients<'_>, target: ClientKey, scope: &Scope<'_>) {
         let settings = &scope.desired.control_plane;
         let used = [&settings.controller_manager, &settings.scheduler]
@@ -133,10 +146,7 @@ pub(super) async fn observe(
         *watch = Watch::default();
         return Components::default();
     };
-    if watch
-        .read
-        .is_none_or(|at| monotonic() >= at + READ_INTERVAL)
-    {
+    if watch.is_due(observed, monotonic()) {
         let read = Box::pin(watch.read(guests, target.clone(), scope));
         guests.states.await_guest(scope.key, read).await;
         watch.read = Some(monotonic());
@@ -148,4 +158,36 @@ pub(super) async fn observe(
     );
     watch.explain(guests, &target, overdue).await;
     watch.found.clone()
+}
+
+#[cfg(test)]
+mod tests {
+    use guestcluster_planner::observed::{Etcd, EtcdMember, Probe};
+
+    use super::*;
+
+    #[test]
+    fn mirror_pods_are_listed_again_for_a_new_voter() {
+        let time = monotonic();
+        let mut watch = Watch {
+            read: Some(time),
+            ..Watch::default()
+        };
+        watch.found.etcd_pods = Some(["first".to_owned()].into());
+        let member = |name: &str, learner| EtcdMember {
+            name: name.to_owned(),
+            learner,
+            ..EtcdMember::default()
+        };
+        let with_second = |learner| Observed {
+            etcd: Probe::Known(Etcd {
+                members: vec![member("first", false), member("second", learner)],
+                ..Etcd::default()
+            }),
+            ..Observed::default()
+        };
+        assert!(!watch.is_due(&with_second(true), time));
+        assert!(watch.is_due(&with_second(true), time + READ_INTERVAL));
+        assert!(watch.is_due(&with_second(false), time));
+    }
 }
