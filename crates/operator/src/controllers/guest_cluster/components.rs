@@ -33,6 +33,8 @@ pub struct Watch {
     found: Components,
     read: Option<Instant>,
     leases: [leases::Renewals; CONTROLLERS.len()],
+    /// Whether each Lease was stale when that was last known.
+    verdicts: [Option<bool>; CONTROLLERS.len()],
     /// When each symptom was first seen.
     symptoms: BTreeMap<Symptom, Instant>,
     /// The dry runs take up to half a minute, so a later reconcile collects them.
@@ -48,7 +50,7 @@ impl Watch {
     }
 
     /// A missing mirror Pod stops a replacement, so an old list must not stand for its absence.
-    fn is_due(&self, observed: &Observed, time: Instant) -> bool {
+    fn lacks_a_voter(&self, observed: &Observed) -> bool {
         let members = observed
             .etcd
             .known()
@@ -56,11 +58,15 @@ impl Watch {
             .flat_map(|own| &own.members);
         let mut voters = members.filter(|own| !own.learner && !own.name.is_empty());
         let pods = self.found.etcd_pods.as_ref();
-        self.read.is_none_or(|at| time >= at + READ_INTERVAL)
-            || pods.is_some_and(|pods| voters.any(|own| !pods.contains(&own.name)))
+        pods.is_some_and(|pods| voters.any(|own| !pods.contains(&own.name)))
     }
 
-    async fn read(&mut self, guests: GuestClients<'_>, target: ClientKey, scope: &Scope<'_>) {
+    async fn read_leases(
+        &mut self,
+        guests: GuestClients<'_>,
+        target: ClientKey,
+        scope: &Scope<'_>,
+    ) {
         let settings = &scope.desired.control_plane;
         let used = [&settings.controller_manager, &settings.scheduler]
             .map(|own| leases::is_used(&own.extra_args));
@@ -75,23 +81,33 @@ impl Watch {
                     Ok(None)
                 });
             }
-            (leases, guest.etcd_pods().await)
+            leases
         });
-        let (leases, etcd_pods) = reads.await;
-        let mut verdicts = Vec::new();
-        for ((name, lease), renewals) in CONTROLLERS.into_iter().zip(leases).zip(&mut self.leases) {
-            let is_stale = lease.map(|lease| renewals.is_stale(lease.as_ref(), monotonic(), now()));
-            verdicts.push(
-                is_stale
-                    .ok()
-                    .flatten()
-                    .map(|is_stale| is_stale.then_some(name)),
-            );
+        for (index, lease) in reads.await.into_iter().enumerate() {
+            let Ok(lease) = lease else { continue };
+            let verdict = self.leases[index].is_stale(lease.as_ref(), monotonic(), now());
+            self.record(index, verdict);
         }
-        if let Some(names) = verdicts.into_iter().collect::<Option<Vec<_>>>() {
-            self.found.leaderless = Some(names.into_iter().flatten().collect());
+    }
+
+    /// With a clock that is behind, a Lease has a verdict only at every other read, and the Leases
+    /// need not have theirs at the same one.
+    fn record(&mut self, index: usize, verdict: Option<bool>) {
+        self.verdicts[index] = verdict.or(self.verdicts[index]);
+        if self.verdicts.iter().all(Option::is_some) {
+            let all = CONTROLLERS.into_iter().zip(self.verdicts);
+            let stale = all.filter_map(|(name, is_stale)| is_stale?.then_some(name));
+            self.found.leaderless = Some(stale.collect());
         }
-        if let Ok(nodes) = etcd_pods {
+    }
+
+    async fn list_pods(&mut self, guests: GuestClients<'_>, target: ClientKey) {
+        let (clients, calls) = (guests.cache.clone(), guests.calls.clone());
+        let list = on_worker(async move {
+            let (way, calls) = (Connection::Door(&clients, &target), &calls);
+            GuestApi { way, calls }.etcd_pods().await
+        });
+        if let Ok(nodes) = list.await {
             self.found.etcd_pods = Some(nodes);
         }
     }
@@ -146,9 +162,19 @@ pub(super) async fn observe(
         *watch = Watch::default();
         return Components::default();
     };
-    if watch.is_due(observed, monotonic()) {
-        let read = Box::pin(watch.read(guests, target.clone(), scope));
+    let is_due = watch
+        .read
+        .is_none_or(|at| monotonic() >= at + READ_INTERVAL);
+    if is_due || watch.lacks_a_voter(observed) {
+        let read = Box::pin(async {
+            if is_due {
+                watch.read_leases(guests, target.clone(), scope).await;
+            }
+            watch.list_pods(guests, target.clone()).await;
+        });
         guests.states.await_guest(scope.key, read).await;
+    }
+    if is_due {
         watch.read = Some(monotonic());
     }
     let is_settled = guests.states.is_settled(scope.key);
@@ -168,11 +194,7 @@ mod tests {
 
     #[test]
     fn mirror_pods_are_listed_again_for_a_new_voter() {
-        let time = monotonic();
-        let mut watch = Watch {
-            read: Some(time),
-            ..Watch::default()
-        };
+        let mut watch = Watch::default();
         watch.found.etcd_pods = Some(["first".to_owned()].into());
         let member = |name: &str, learner| EtcdMember {
             name: name.to_owned(),
@@ -186,8 +208,22 @@ mod tests {
             }),
             ..Observed::default()
         };
-        assert!(!watch.is_due(&with_second(true), time));
-        assert!(watch.is_due(&with_second(true), time + READ_INTERVAL));
-        assert!(watch.is_due(&with_second(false), time));
+        assert!(!watch.lacks_a_voter(&with_second(true)));
+        assert!(watch.lacks_a_voter(&with_second(false)));
+    }
+
+    #[test]
+    fn leases_recover_at_different_reads() {
+        let mut watch = Watch::default();
+        let mut read = |verdicts: [Option<bool>; 2]| {
+            for (index, verdict) in verdicts.into_iter().enumerate() {
+                watch.record(index, verdict);
+            }
+            watch.found.leaderless.as_ref().map(Vec::len)
+        };
+        assert_eq!(read([Some(true), None]), None);
+        assert_eq!(read([None, Some(true)]), Some(2));
+        assert_eq!(read([Some(false), None]), Some(1));
+        assert_eq!(read([None, Some(false)]), Some(0));
     }
 }
