@@ -130,10 +130,14 @@ async fn from_cluster(
         );
     };
     let clusters: Api<GuestCluster> = Api::namespaced(client.clone(), namespace);
-    let cluster = clusters
+    let mut cluster = clusters
         .get(name)
         .await
         .map_err(|error| explain(error, &format!("GuestCluster {name}"), namespace))?;
+    // All machines of an export are new, so only an upgrade or a restore holds an edit back.
+    if let Some(status) = &mut cluster.status {
+        status.revision = None;
+    }
     let mut cluster = InForce::new(cluster).into_template();
     release_adopted_endpoint(&Api::namespaced(client.clone(), namespace), &mut cluster).await;
     let cas = if options.with_pki {
@@ -286,6 +290,27 @@ mod tests {
                 object["kind"]
             );
         }
+    }
+
+    #[tokio::test]
+    async fn exports_an_edit_that_waits() {
+        let mut stored = json!(production());
+        stored["status"] = json!({ "revision": { "spec": stored["spec"].to_string() } });
+        stored["spec"]["controlPlane"]["apiServer"] = json!({ "extraArgs": { "v": "4" } });
+        let has_edit = |own: &GuestCluster| {
+            own.spec
+                .control_plane
+                .api_server
+                .extra_args
+                .contains_key("v")
+        };
+        assert!(!has_edit(&InForce::new(
+            serde_json::from_value(stored.clone()).unwrap()
+        )));
+        let (client, _) = fake::client(move |_| (StatusCode::OK, stored.clone()));
+        let options = options(&["prod", "--to-namespace", "capi"]);
+        let read = from_cluster(client, "tenant-a", &options, "prod").await;
+        assert!(has_edit(&read.unwrap().0));
     }
 
     #[tokio::test]
