@@ -97,8 +97,8 @@ documented! {
     /// Every pool has a node image that a new machine can clone. Does not affect Ready.
     /// With `spec.image`, absent until a running guest lacks one.
     NodeImageAvailable,
-    /// No Node is short of disk, memory or PIDs, and no kubelet is denied its certificate. Does not
-    /// affect Ready. Absent until that first happens.
+    /// No Node is short of disk, memory or PIDs, no kubelet is denied its certificate, and no
+    /// PVC has lost its Node. Does not affect Ready. Absent until that first happens.
     NodesHealthy,
     /// The guest's scheduler and controller manager renew their Leases. Does not affect Ready.
     /// Absent until one first fails to.
@@ -210,7 +210,7 @@ documented! {
     Unhealthy,
     /// A machine whose VM was deleted is being replaced.
     Lost,
-    /// A guest Pod cannot be evicted. The message names the Pod and what blocks it.
+    /// A guest Pod cannot be evicted, or a PVC has its data on the machine. The message names it.
     DrainBlocked,
     /// A host is unreachable and its VMs may still be running. Waiting for it to be fenced.
     AwaitingFence,
@@ -359,6 +359,8 @@ documented! {
     SettingsMissing,
     /// A Node has DiskPressure, MemoryPressure or PIDPressure, and evicts Pods.
     NodePressure,
+    /// A PVC of the guest is bound to a local PV of a removed machine, so its Pod cannot start.
+    LocalVolumeLost,
     /// A kubelet's latest request for a serving certificate was denied, or could not be signed.
     CertificateDenied,
     /// A guest cannot be taken back, because an annotation of its Secrets is unreadable.

@@ -269,9 +269,9 @@ pub mod node_update {
 pub mod observed {
     pub use crate::model::observed::{
         AlarmKind, Certificate, Components, Disk, Etcd, EtcdAlarm, EtcdDatabase, EtcdMaintenance,
-        EtcdMember, Guest, GuestNode, GuestPod, Infra, Launcher, Meta, Migratable, Migration,
-        MigrationPolicy, NetworkPolicy, Observed, Pause, PodAddresses, PodCounts, Predecessor,
-        Probe, Progress, Refusal, Secret, Service, Slice, Vm, Vmi, Volume,
+        EtcdMember, Guest, GuestNode, GuestPod, Infra, Launcher, LocalVolume, Meta, Migratable,
+        Migration, MigrationPolicy, NetworkPolicy, Observed, Pause, PodAddresses, PodCounts,
+        Predecessor, Probe, Progress, Refusal, Secret, Service, Slice, Vm, Vmi, Volume,
     };
     pub use guestcluster_capacity::{Allocation, Host, Quantity, Usage};
     pub use guestcluster_placement::{

@@ -42,7 +42,7 @@ use super::volumes::CsiState;
 
 pub use components::{Components, Refusal};
 pub use etcd::{AlarmKind, EtcdAlarm, EtcdDatabase, EtcdMaintenance};
-pub use guest::{Etcd, EtcdMember, Guest, GuestNode, GuestPod, PodCounts};
+pub use guest::{Etcd, EtcdMember, Guest, GuestNode, GuestPod, LocalVolume, PodCounts};
 pub use kubevirt::{
     Launcher, Migratable, Migration, MigrationPolicy, Pause, PodAddresses, Progress, Vm, Vmi,
 };
@@ -142,6 +142,8 @@ pub struct Observed {
     pub guest: Probe<Guest>,
     /// The guest's LoadBalancer Services, oldest first. Probed only if mirrors are enabled or exist.
     pub guest_services: Probe<Vec<GuestService>>,
+    /// The guest's PVs that keep data on machines. Probed whenever the guest is.
+    pub local_volumes: Probe<Vec<LocalVolume>>,
     /// Machines whose Node is ready, but whose node ports do not accept connections yet.
     pub warming_up: BTreeSet<String>,
     /// The node ports on which those machines do accept connections.

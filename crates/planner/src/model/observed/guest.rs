@@ -84,6 +84,17 @@ impl GuestPod {
     }
 }
 
+/// A guest PV that holds data, and that only certain machines can use.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LocalVolume {
+    /// Name.
+    pub name: String,
+    /// Its PVC, as `namespace/name`. `None` once that is deleted and the PV's policy is `Retain`.
+    pub claim: Option<String>,
+    /// The machines that its node affinity names, whether they exist or not.
+    pub machines: BTreeSet<String>,
+}
+
 /// A Node of the guest.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct GuestNode {
