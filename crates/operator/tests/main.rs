@@ -4,5 +4,4 @@ mod crd_validation;
 mod drains;
 mod join_access;
 mod process;
-mod released_api;
 mod spec_updates;
