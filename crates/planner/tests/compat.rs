@@ -8,6 +8,7 @@
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod e36c536;
+mod release_6d4f2f69;
 mod release_8df3e22;
 mod release_8f77208;
 mod stored_guest;

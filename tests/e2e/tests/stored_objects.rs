@@ -56,7 +56,7 @@ async fn stored_objects_are_admitted_and_keep_their_hashes() {
     let server = &Server::start(&tools(), Path::new(env!("CARGO_TARGET_TMPDIR"))).await;
     kubectl(server, "create namespace tenant-a", "").unwrap();
     kubectl(server, "create -f ../../config/crd", "").unwrap();
-    let get = "get guestclusters,hostmaintenances,guestclusterclasses,guestclusterbackups,machines,machinesets";
+    let get = "get guestclusters,hostmaintenances,guestclusterclasses,guestclusterbackups,guestclusterrollouts,machines,machinesets";
     let list = || async { Ok(kubectl(server, get, "").ok()) };
     until("the CRDs are served", READY_TIMEOUT, list)
         .await
@@ -65,15 +65,13 @@ async fn stored_objects_are_admitted_and_keep_their_hashes() {
     // kstatus must not count an object as ready before the operator has seen it.
     assert_eq!(maintenance["status"]["observedGeneration"], 0);
     let class = from_value(send(server, "create", &fixture("e36c536/class"))).unwrap();
-    for directory in [".", "e36c536", "8f77208", "8df3e22"] {
+    for directory in [".", "e36c536", "8f77208", "8df3e22", "6d4f2f69"] {
         admit_specs(server, directory, &class);
     }
-    send(server, "create", &fixture("8df3e22/class"));
-    for entry in std::fs::read_dir(format!("{FIXTURES}/8df3e22/guests")).unwrap() {
-        let path = entry.unwrap().path();
-        let name = path.file_stem().unwrap().to_str().unwrap();
-        let mut guest = fixture(&format!("8df3e22/guests/{name}"));
-        admit_with_status(server, name, guest["cluster"].take());
+    send(server, "create", &fixture("6d4f2f69/rollout"));
+    for release in ["8df3e22", "6d4f2f69"] {
+        send(server, "create", &fixture(&format!("{release}/class")));
+        admit_guests(server, release);
     }
     for name in ["upgraded", "shared-image"] {
         let mut guest = fixture(&format!("8f77208/guests/{name}"));
@@ -115,6 +113,18 @@ fn admit_specs(server: &Server, directory: &str, class: &GuestClusterClass) {
         let patch = r#"--type=merge --patch={"spec":{"capacityPolicy":"Ignore"}}"#;
         let patch = format!("patch -n tenant-a gc {} {patch}", desired.identity.name);
         kubectl(server, &patch, "").unwrap();
+    }
+}
+
+fn admit_guests(server: &Server, release: &str) {
+    for entry in std::fs::read_dir(format!("{FIXTURES}/{release}/guests")).unwrap() {
+        let path = entry.unwrap().path();
+        let file = path.file_stem().unwrap().to_str().unwrap();
+        let guest = fixture(&format!("{release}/guests/{file}"));
+        let backups = guest["backups"].as_array().into_iter().flatten();
+        for object in backups.chain([&guest["cluster"]]) {
+            admit_with_status(server, &format!("{file}-{}", &release[..4]), object.clone());
+        }
     }
 }
 

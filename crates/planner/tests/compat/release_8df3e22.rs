@@ -38,7 +38,11 @@ fn fixture<T: DeserializeOwned>(name: &str) -> T {
 }
 
 fn load(name: &str) -> StoredGuest {
-    let mut guest = StoredGuest::load(RELEASE, name);
+    load_from(RELEASE, name)
+}
+
+pub(super) fn load_from(release: &str, name: &str) -> StoredGuest {
+    let mut guest = StoredGuest::load(release, name);
     let images = guest.images.iter().map(|image| image.status().clone());
     guest.observed.node_images.baked = images.collect();
     if guest.cluster.spec.restore.is_some() {
@@ -47,11 +51,11 @@ fn load(name: &str) -> StoredGuest {
     guest
 }
 
-fn status(guest: &StoredGuest) -> &GuestClusterStatus {
+pub(super) fn status(guest: &StoredGuest) -> &GuestClusterStatus {
     guest.cluster.status.as_ref().unwrap()
 }
 
-fn in_force(guest: &StoredGuest) -> GuestCluster {
+pub(super) fn in_force(guest: &StoredGuest) -> GuestCluster {
     let mut cluster = guest.cluster.clone();
     put_in_force(&mut cluster);
     cluster
@@ -110,12 +114,12 @@ fn reconcile(guest: &mut StoredGuest) -> Vec<Action> {
 }
 
 /// Reconciles often enough to act on what the first reconciles only record.
-fn run(guest: &mut StoredGuest) -> Vec<Action> {
+pub(super) fn run(guest: &mut StoredGuest) -> Vec<Action> {
     (0..6).flat_map(|_| reconcile(guest)).collect()
 }
 
 /// Returns the first root disk that these actions create.
-fn new_root_disk(actions: &[Action]) -> &Value {
+pub(super) fn new_root_disk(actions: &[Action]) -> &Value {
     let disk = actions.iter().find_map(|action| match action {
         Action::Create(disk) if disk.name.ends_with("-root") => Some(&disk.body),
         _ => None,
@@ -280,19 +284,24 @@ fn a_restore_with_a_patch(
     #[case] next: RestorePhase,
     #[case] memory: [&str; 2],
 ) {
-    let phase = |guest: &StoredGuest| status(guest).restore.as_ref().unwrap().phase;
-    let machine = |guest: &StoredGuest| json!(in_force(guest).spec.control_plane.machine);
     let mut guest = load(name);
     guest.cluster.spec.restore.as_mut().unwrap().cancel = cancel;
-    let stored = phase(&guest);
+    assert_enters(&mut guest, next, memory);
+}
+
+/// `memory` is that of the control plane in force, before and after the next phase begins.
+pub(super) fn assert_enters(guest: &mut StoredGuest, next: RestorePhase, memory: [&str; 2]) {
+    let phase = |guest: &StoredGuest| status(guest).restore.as_ref().unwrap().phase;
+    let machine = |guest: &StoredGuest| json!(in_force(guest).spec.control_plane.machine);
+    let stored = phase(guest);
     for _ in 0..3 {
-        assert_eq!(machine(&guest)["memory"], memory[0]);
-        let actions = reconcile(&mut guest);
+        assert_eq!(machine(guest)["memory"], memory[0]);
+        let actions = reconcile(guest);
         assert!(!deletes(&actions), "{actions:?}");
-        if phase(&guest) != stored {
+        if phase(guest) != stored {
             break;
         }
     }
-    assert_eq!(phase(&guest), next);
-    assert_eq!(machine(&guest)["memory"], memory[1]);
+    assert_eq!(phase(guest), next);
+    assert_eq!(machine(guest)["memory"], memory[1]);
 }
