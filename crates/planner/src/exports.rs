@@ -368,8 +368,8 @@ pub mod turns {
 /// PersistentVolumes for a guest's workloads, through KubeVirt's CSI driver.
 pub mod volumes {
     pub use crate::model::volumes::{
-        CsiObject, CsiSettings, CsiState, DRIVER, EXPANSION_GATE, HOTPLUG_GATE, ReclaimPolicy,
-        gate_advice, missing_gates,
+        CLONE_TYPE, CsiObject, CsiSettings, CsiState, DRIVER, EXPANSION_GATE, FULL_COPY,
+        HOTPLUG_GATE, ReclaimPolicy, gate_advice, missing_gates,
     };
 
     /// Compares the guest's VolumeAttachments with the volumes that are hotplugged into its VMs.

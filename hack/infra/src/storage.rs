@@ -22,7 +22,7 @@ use crate::informer::Informer;
 use crate::kubectl::Kubectl;
 use crate::pki::Ca;
 use class::Class;
-pub use class::{DEFAULT_CLASS, DEFAULT_VIRT_CLASS, Driver, TRANSFER_SECONDS};
+pub use class::{CLONE_SECONDS, DEFAULT_CLASS, DEFAULT_VIRT_CLASS, Driver, TRANSFER_SECONDS};
 pub use registry::{PRIVATE_LOGIN, PRIVATE_REPOSITORY};
 
 pub(crate) mod block;

@@ -2,6 +2,7 @@
 
 use guestcluster_api::labels;
 use guestcluster_foreign::core::SlimVolume;
+use guestcluster_planner::volumes::CLONE_TYPE;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::ServiceCIDR;
 use kube::Resource;
@@ -73,6 +74,7 @@ pub fn slim<K: Resource>(object: &mut K) {
             || key == SERVICE_NAME
             || key == OUTDATED_LAUNCHER
             || key == MIGRATION_JOB
+            || key == CLONE_TYPE
     };
     let meta = object.meta_mut();
     let is_managed = meta

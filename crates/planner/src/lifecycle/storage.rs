@@ -16,8 +16,7 @@ use crate::manifests;
 use crate::model::action::{Action, Kind, Object};
 use crate::model::desired::Pool;
 use crate::model::observed::Disk;
-
-const CLONE_TYPE: &str = "cdi.kubevirt.io/cloneType";
+use crate::model::volumes::{CLONE_TYPE, FULL_COPY};
 
 /// Imports the golden images of the spec, and those that are to follow them.
 pub(crate) fn import_images(context: &Context<'_>, plan: &mut PlanBuilder) {
@@ -127,7 +126,7 @@ pub(super) fn create_disks(
             let name = context.images().source(pool);
             *source = json!(name);
             if may_be_host_local(context, pool, &name) {
-                disk.body["metadata"]["annotations"][CLONE_TYPE] = json!("copy");
+                disk.body["metadata"]["annotations"][CLONE_TYPE] = json!(FULL_COPY);
             }
         }
         create(context, plan, disk);
@@ -182,7 +181,7 @@ fn is_longhorn_clone(context: &Context<'_>, disk: &Object) -> bool {
 
 fn create(context: &Context<'_>, plan: &mut PlanBuilder, mut disk: Object) {
     if is_longhorn_clone(context, &disk) {
-        disk.body["metadata"]["annotations"][CLONE_TYPE] = json!("copy");
+        disk.body["metadata"]["annotations"][CLONE_TYPE] = json!(FULL_COPY);
     }
     plan.push(Action::Create(manifests::with_access_mode(
         &context.observed.infra,

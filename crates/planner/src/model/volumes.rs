@@ -99,6 +99,12 @@ impl CsiSettings {
     }
 }
 
+/// CDI's annotation for how a DataVolume is cloned. Only with [`FULL_COPY`] does `Succeeded` mean that
+/// the source may go: storage such as Longhorn binds its own clones at once, and fills them later.
+pub const CLONE_TYPE: &str = "cdi.kubevirt.io/cloneType";
+/// The value of [`CLONE_TYPE`] with which CDI's Pods copy the data.
+pub const FULL_COPY: &str = "copy";
+
 /// The driver and its volumes in the infrastructure cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CsiState {

@@ -33,6 +33,8 @@ pub(super) struct Objects {
     pub(super) csi: CsiState,
     /// The data in each volume, copy and snapshot.
     pub(super) volume_data: BTreeMap<String, String>,
+    /// The volumes and copies whose source still exists.
+    pub(super) clones: BTreeMap<String, super::snapshots::VolumeClone>,
     pub(super) autoscaler: guestcluster_planner::autoscaling::AutoscalerState,
     pub(super) vms: BTreeMap<String, Vm>,
     pub(super) vmis: BTreeMap<String, Vmi>,

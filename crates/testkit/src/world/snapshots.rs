@@ -1,16 +1,40 @@
 //! Simulates the data of a guest's volumes, their snapshots and their copies.
+//!
+//! Like Longhorn, the storage reports its own clones as done at once, and fills them later.
 
 use guestcluster_api::labels;
 use guestcluster_planner::action::Object;
 use guestcluster_planner::backup::volumes::key;
 use guestcluster_planner::observed::{Disk, Meta};
-use guestcluster_planner::volumes::ReclaimPolicy;
 use guestcluster_planner::volumes::snapshots::Snapshot;
+use guestcluster_planner::volumes::{CLONE_TYPE, FULL_COPY, ReclaimPolicy};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 
 use super::World;
 
+/// How long the storage takes to fill a clone.
+const CLONE_TIME: SignedDuration = SignedDuration::from_mins(10);
+
+#[derive(Clone, Debug)]
+pub(super) struct VolumeClone {
+    source: String,
+    /// Until then, deleting the source destroys the clone's data.
+    whole_at: Timestamp,
+}
+
 impl World {
+    /// Turns every full copy into a clone that the storage has just begun, as release 0.3.0 made them.
+    pub fn leave_clones_to_the_storage(&mut self) {
+        let csi = &mut self.objects.csi;
+        for disk in csi.data_volumes.values_mut().chain(csi.copies.values_mut()) {
+            disk.is_full_copy = false;
+        }
+        for clone in self.objects.clones.values_mut() {
+            clone.whole_at = self.now + CLONE_TIME;
+        }
+    }
+
     /// Writes to a volume, which is created if needed.
     pub fn write_volume(&mut self, volume: &str, data: &str) {
         if !self.objects.csi.data_volumes.contains_key(volume) {
@@ -56,6 +80,16 @@ impl World {
 
     /// Deletes a volume, a copy or a snapshot.
     pub fn delete_volume(&mut self, name: &str) {
+        let (now, data) = (self.now, &mut self.objects.volume_data);
+        self.objects.clones.retain(|target, clone| {
+            // The data of a snapshot is in its volume.
+            let loses_source =
+                clone.source == name || clone.source.strip_prefix("snap.") == Some(name);
+            if loses_source && now < clone.whole_at {
+                data.remove(target);
+            }
+            !loses_source && target != name
+        });
         let csi = &mut self.objects.csi;
         csi.data_volumes.remove(name);
         csi.copies.remove(name);
@@ -79,6 +113,16 @@ impl World {
                 .violate(format!("{name} was cloned while a machine ran"));
         }
         self.copy_data(source, &name);
+        let mut whole_at = self.now + CLONE_TIME;
+        let is_full_copy = body["metadata"]["annotations"][CLONE_TYPE] == FULL_COPY;
+        if is_full_copy {
+            // CDI's Pod cannot attach a source that is still being filled.
+            let source = self.objects.clones.get(source);
+            whole_at = source.map_or(self.now, |source| source.whole_at);
+        }
+        let source = source.to_owned();
+        let clone = VolumeClone { source, whole_at };
+        self.objects.clones.insert(name.clone(), clone);
         if let Some(policy) = body["metadata"]["annotations"][labels::RECLAIM_POLICY].as_str() {
             self.record_policy(&name, ReclaimPolicy::parse(policy));
         }
@@ -86,6 +130,7 @@ impl World {
             &mut self.objects.csi,
             Disk {
                 meta,
+                is_full_copy,
                 ..Disk::default()
             },
         );
@@ -99,8 +144,11 @@ impl World {
 
     pub(super) fn populate_volumes(&mut self) {
         let csi = &mut self.objects.csi;
-        for disk in csi.data_volumes.values_mut().chain(csi.copies.values_mut()) {
-            disk.phase = Some("Succeeded".to_owned());
+        for (name, disk) in csi.data_volumes.iter_mut().chain(&mut csi.copies) {
+            let clone = self.objects.clones.get(name);
+            if !disk.is_full_copy || clone.is_none_or(|one| one.whole_at <= self.now) {
+                disk.phase = Some("Succeeded".to_owned());
+            }
         }
     }
 

@@ -14,6 +14,9 @@ pub const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 pub const DEFAULT_VIRT_CLASS: &str = "storageclass.kubevirt.io/is-default-virt-class";
 /// The StorageClass parameter that slows imports and clones down, so that tests see their progress.
 pub const TRANSFER_SECONDS: &str = "transferSeconds";
+/// The StorageClass parameter with which the driver binds its clones at once, and fills them that much
+/// later, as Longhorn does.
+pub const CLONE_SECONDS: &str = "cloneSeconds";
 
 const WAIT_FOR_CONSUMER: &str = "WaitForFirstConsumer";
 
@@ -88,17 +91,19 @@ pub struct Class {
     pub waits_for_consumer: bool,
     pub reclaim_policy: Option<String>,
     pub transfer_seconds: i64,
+    pub clone_seconds: Option<i64>,
 }
 
 impl Class {
     pub fn read(class: &StorageClass) -> Option<Self> {
         let parameters = class.parameters.as_ref();
-        let seconds = parameters.and_then(|all| all.get(TRANSFER_SECONDS)?.parse().ok());
+        let seconds = |key: &str| parameters?.get(key)?.parse::<i64>().ok();
         Some(Self {
             driver: Driver::named(&class.provisioner)?,
             waits_for_consumer: class.volume_binding_mode.as_deref() == Some(WAIT_FOR_CONSUMER),
             reclaim_policy: class.reclaim_policy.clone(),
-            transfer_seconds: seconds.unwrap_or(0),
+            transfer_seconds: seconds(TRANSFER_SECONDS).unwrap_or(0),
+            clone_seconds: seconds(CLONE_SECONDS),
         })
     }
 }

@@ -27,6 +27,8 @@ use crate::process;
 const BIND_IMMEDIATELY: &str = "cdi.kubevirt.io/storage.bind.immediate.requested";
 /// DataVolume annotation that makes CDI take an existing PVC as filled.
 const ALLOW_ADOPTION: &str = "cdi.kubevirt.io/allowClaimAdoption";
+/// With the value `copy`, CDI's Pods copy a clone instead of the driver.
+const CLONE_TYPE: &str = "cdi.kubevirt.io/cloneType";
 /// PVC annotation that is set once the import has finished.
 const POD_PHASE: &str = "cdi.kubevirt.io/storage.pod.phase";
 /// The virtual size that the fake assumes for every node image.
@@ -182,13 +184,34 @@ impl Import<'_> {
     }
 
     async fn populate(&self, pvc: &PersistentVolumeClaim) -> anyhow::Result<Status> {
-        let ctx = &self.storage.ctx;
         let Some(class) = self.storage.class_of(pvc) else {
             return Ok(Status::waiting("Pending"));
         };
+        let is_drivers = matches!(self.source, Source::Pvc { .. } | Source::Snapshot { .. })
+            && pvc
+                .annotations()
+                .get(CLONE_TYPE)
+                .is_none_or(|t| t != "copy");
+        let Some(seconds) = class.clone_seconds.filter(|_| is_drivers) else {
+            return self.fill(pvc, &class).await;
+        };
+        if !pvc::is_bound(pvc) {
+            create_volume(&self.storage.ctx, pvc, &class).await?;
+            return Ok(Status::running(self.source.phases().1, 0));
+        }
+        // CDI sees only the binding. If the source is gone by now, the volume stays empty.
+        let created = pvc.creation_timestamp().map(|time| time.0.as_second());
+        if Timestamp::now().as_second() >= created.unwrap_or_default() + seconds {
+            self.fill(pvc, &class).await?;
+        }
+        Ok(Status::stopped(SUCCEEDED, "Completed", "Clone complete"))
+    }
+
+    async fn fill(&self, pvc: &PersistentVolumeClaim, class: &Class) -> anyhow::Result<Status> {
+        let ctx = &self.storage.ctx;
         let (_, in_progress) = self.source.phases();
         if !pvc.annotations().contains_key(POD_PHASE) {
-            if let Some(waiting) = self.wait_for_host(pvc, &class).await? {
+            if let Some(waiting) = self.wait_for_host(pvc, class).await? {
                 return Ok(waiting);
             }
             let content = match self.open(pvc).await? {
@@ -220,7 +243,7 @@ impl Import<'_> {
         }
         if !pvc::is_bound(pvc) {
             // With a populator, the PVC stays Pending until it is populated.
-            create_volume(ctx, pvc, &class).await?;
+            create_volume(ctx, pvc, class).await?;
             return Ok(Status::running(in_progress, 100));
         }
         if class.driver.is_host_local() {

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
@@ -21,7 +22,7 @@ use crate::run_dir::RunDir;
 
 const GROUP: &str = "snapshot.storage.k8s.io";
 
-/// The default VolumeSnapshotClass, for volumes of the default StorageClass.
+/// The default VolumeSnapshotClass, for volumes of the network driver.
 pub fn class() -> Value {
     let annotations = json!({"snapshot.storage.kubernetes.io/is-default-class": "true"});
     json!({
@@ -34,6 +35,7 @@ pub fn class() -> Value {
 /// Takes the snapshots in `namespace` that are not ready. Fails for one that cannot be taken.
 pub async fn take_pending(client: Client, run: &RunDir, namespace: &str) -> Result<()> {
     let snapshots = api(client.clone(), namespace);
+    let classes = Api::<StorageClass>::all(client.clone());
     let pvcs = Api::<PersistentVolumeClaim>::namespaced(client, namespace);
     let all = snapshots.list(&ListParams::default()).await?;
     for snapshot in all.items.iter().filter(|one| !is_ready(one)) {
@@ -42,10 +44,13 @@ pub async fn take_pending(client: Client, run: &RunDir, namespace: &str) -> Resu
         let source = pvcs.get(source.context("a snapshot names no PVC")?).await?;
         let claim = json!(source);
         ensure!(pvc::is_bound(&source), "the PVC of {name} is not bound");
+        let class = claim["spec"]["storageClassName"]
+            .as_str()
+            .unwrap_or_default();
         ensure!(
-            claim["spec"]["storageClassName"] == STORAGE_CLASS
+            classes.get(class).await?.provisioner == Driver::Network.provisioner()
                 && spec["volumeSnapshotClassName"].is_null(),
-            "{name} does not use the default classes"
+            "{name} does not use the network driver's default VolumeSnapshotClass"
         );
         import::copy(&run.disk(&volume_name(&source)), &directory(run, snapshot)).await?;
         let status = Patch::Merge(json!({"status": {

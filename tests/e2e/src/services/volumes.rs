@@ -251,6 +251,10 @@ impl<'a> Driver<'a> {
     }
 
     async fn create(&self, id: u32) -> Result<String> {
+        self.create_in(None, id).await
+    }
+
+    async fn create_in(&self, class: Option<&str>, id: u32) -> Result<String> {
         let digits: usize = self.flag("volume-name-uuid-length")?.parse()?;
         let name = format!("{}-{id:0digits$x}", self.flag("volume-name-prefix")?);
         let labels: Value = self
@@ -262,7 +266,9 @@ impl<'a> Driver<'a> {
         let volume = json!({
             "apiVersion": "cdi.kubevirt.io/v1beta1", "kind": "DataVolume",
             "metadata": { "name": name, "labels": labels, "annotations": annotations },
-            "spec": { "source": { "blank": {} }, "storage": { "resources": { "requests": { "storage": "1073741824" } } } },
+            "spec": { "source": { "blank": {} }, "storage": {
+                "storageClassName": class, "resources": { "requests": { "storage": "1073741824" } },
+            } },
         });
         self.run("create -f -", &volume.to_string()).await?;
         Ok(name)

@@ -3,6 +3,7 @@
 use guestcluster_api::labels;
 use guestcluster_foreign::cdi::{DataVolume, DataVolumeStatus};
 use guestcluster_planner::observed::Disk;
+use guestcluster_planner::volumes::{CLONE_TYPE, FULL_COPY};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
@@ -26,6 +27,7 @@ pub(crate) fn disk(object: &DataVolume) -> Disk {
         first_failure: since.flatten().filter(|_| !has_retried),
         message: error.or_else(|| progress(status?)),
         node_image: object.labels().get(labels::NODE_IMAGE).cloned(),
+        is_full_copy: (object.annotations().get(CLONE_TYPE)).is_some_and(|how| how == FULL_COPY),
         template_hash: object.labels().get(labels::TEMPLATE_HASH).cloned(),
     }
 }

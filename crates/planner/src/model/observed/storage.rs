@@ -22,6 +22,8 @@ pub struct Disk {
     pub template_hash: Option<String>,
     /// The baked image that it was made from.
     pub node_image: Option<String>,
+    /// It is a clone that CDI fills itself, so it needs its source only until it is populated.
+    pub is_full_copy: bool,
 }
 
 impl Disk {

@@ -102,6 +102,28 @@ fn cancelling_at_any_time_brings_the_current_data_back() {
 }
 
 #[rstest]
+fn a_restore_of_an_earlier_release_loses_no_unfinished_clone(#[values(false, true)] cancels: bool) {
+    let mut running = requested();
+    reach(&mut running, Verifying);
+    while matches!(running.restore_phase(), Some(Verifying | Stopping)) {
+        let mut world = running.clone();
+        world.leave_clones_to_the_storage();
+        let expected = if cancels {
+            reach(&mut world, Restoring);
+            world.cancel_restore();
+            finish(&mut world, Cancelled, &OLD);
+            "later"
+        } else {
+            finish(&mut world, Completed, &NEW);
+            "first"
+        };
+        assert_eq!(data(&world)[0], Some(expected), "{}", world.log());
+        assert_eq!(data(&world)[1], Some("second"), "{}", world.log());
+        running.run_until(1, |_, _| false);
+    }
+}
+
+#[rstest]
 #[case(1, "only 1 of its 2 volume snapshots")]
 #[case(2, "no volume snapshots")]
 fn refuses_a_backup_that_lacks_snapshots(#[case] deleted: usize, #[case] message: &str) {

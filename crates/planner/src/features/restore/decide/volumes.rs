@@ -3,6 +3,8 @@
 //! A PersistentVolume names its DataVolume, so that has to be deleted and created again. Some storage
 //! deletes a volume's snapshots with it, so both the new and the old data are first copied in full.
 
+mod copies;
+
 use guestcluster_api::restore::{RestorePhase, RestoreStatus};
 use guestcluster_api::spec::DiskPolicy;
 use guestcluster_api::{labels, names};
@@ -19,8 +21,8 @@ use crate::lifecycle::PlanBuilder;
 use crate::model::action::{Action, Kind, Object, RestoreAction};
 use crate::model::digest::digest;
 use crate::model::observed::Disk;
-use crate::model::volumes::ReclaimPolicy;
 use crate::model::volumes::snapshots::{NOT_SERVED, Snapshot};
+use crate::model::volumes::{CLONE_TYPE, FULL_COPY, ReclaimPolicy};
 
 /// The limit of `status.restore.volumes`.
 const MAX_VOLUMES: usize = 1000;
@@ -93,15 +95,20 @@ impl<'a> Restore<'a> {
             } else if !live.is_some_and(is_usable) {
                 wait.get_or_insert(progress(&copy, live));
                 if live.is_none() {
-                    let mut object = self.data_volume(&copy, labels::DISK_COPY, "snapshot", name);
-                    object.body["spec"]["pvc"] = snapshot.claim.clone();
-                    self.plan.push(Action::Create(object));
+                    self.copy_snapshot(name, snapshot);
                 }
             }
         }
         let wait = wait.or_else(|| self.volume_blocker(&snapshots, replaced));
         let volumes = snapshots.iter().map(|(_, one)| one.volume.clone());
         Ok((volumes.collect(), wait))
+    }
+
+    fn copy_snapshot(&mut self, name: &str, snapshot: &Snapshot) {
+        let copy = self.copy_name(Data::New, &snapshot.volume);
+        let mut object = self.data_volume(&copy, labels::DISK_COPY, "snapshot", name);
+        object.body["spec"]["pvc"] = snapshot.claim.clone();
+        self.plan.push(Action::Create(object));
     }
 
     fn snapshots(&self) -> Result<Vec<(&'a String, &'a Snapshot)>, String> {
@@ -213,6 +220,11 @@ impl<'a> Restore<'a> {
             self.copy_name(data, volume),
             self.copy_name(Data::Old, volume),
         );
+        if data == Data::New
+            && let Some(wait) = self.repeat_clones(volume)
+        {
+            return wait;
+        }
         if !self.copy(data, volume).is_some_and(is_usable) {
             return format!("DataVolume {source} is gone, so the restore can only be cancelled");
         }
@@ -270,22 +282,6 @@ impl<'a> Restore<'a> {
         }
     }
 
-    /// Spares the copies of an earlier guest with this name, which may be all that it retained.
-    pub(super) fn delete_unused_copies(&mut self) {
-        let (guest, current) = (self.guest_suffix(), self.suffix());
-        for (name, copy) in &self.context.unfiltered.csi.copies {
-            let is_used = name.contains(&current) && !self.status.phase.is_finished();
-            if name.contains(&guest) && !is_used {
-                self.plan.destroy(
-                    self.context,
-                    Grounds::Restore,
-                    (Kind::DataVolume, name, &copy.meta),
-                    "its restore has ended",
-                );
-            }
-        }
-    }
-
     fn is_cloned_from(&self, volume: &str, data: Data) -> bool {
         self.context.unfiltered.csi.cloned_from.get(volume) == Some(&self.copy_name(data, volume))
     }
@@ -323,7 +319,9 @@ impl<'a> Restore<'a> {
             "metadata": {
                 "name": name, "namespace": identity.namespace,
                 "labels": { labels::CLUSTER: identity.name, labels::DISK: purpose },
-                "annotations": { "cdi.kubevirt.io/storage.bind.immediate.requested": "true" },
+                "annotations": {
+                    "cdi.kubevirt.io/storage.bind.immediate.requested": "true", CLONE_TYPE: FULL_COPY,
+                },
             },
             "spec": { "source": { source_kind: { "name": source, "namespace": identity.namespace } } },
         });
