@@ -38,10 +38,10 @@ rules:
   - apiGroups: ["guestcluster.dev"]
     resources: ["hostmaintenances/status"]
     verbs: ["patch"]
-  # schedule backups, apply retention
+  # schedule backups, record their files, apply retention
   - apiGroups: ["guestcluster.dev"]
     resources: ["guestclusterbackups"]
-    verbs: ["get", "list", "watch", "create", "delete"]
+    verbs: ["get", "list", "watch", "create", "patch", "delete"]
   # update status
   - apiGroups: ["guestcluster.dev"]
     resources: ["guestclusterbackups/status"]

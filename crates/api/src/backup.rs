@@ -6,7 +6,7 @@
 )]
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
-use kube::{CustomResource, KubeSchema};
+use kube::{CustomResource, KubeSchema, ResourceExt as _};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +24,10 @@ pub const CA_KEY: &str = "ca.crt";
 pub const DAMAGED: &str = "the backup is damaged";
 /// The condition that says whether a GuestClusterBackup stored a new file.
 pub const TAKEN: &str = "Taken";
+/// Annotation on a completed GuestClusterBackup: its file. Unlike status, Velero restores it.
+pub const FILE_ANNOTATION: &str = "guestcluster.dev/file";
+/// The label that Velero gives the objects that it restores.
+pub const VELERO_RESTORE: &str = "velero.io/restore-name";
 /// Suffix of every backup file.
 pub const FILE_SUFFIX: &str = ".tar.gz.age";
 
@@ -322,8 +326,36 @@ pub struct BackupResult {
     pub machine: String,
 }
 
-/// What a backup Pod adds to its [`BackupResult`] if it found the file of an earlier object with
-/// the same name, instead of taking the backup again.
+/// The file that a new GuestClusterBackup describes, instead of taking a backup.
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+pub enum Earlier {
+    /// The one in its [`FILE_ANNOTATION`].
+    Named(String),
+    /// The newest with its name, if any: Velero saved the object before it had that annotation.
+    Newest,
+}
+
+impl GuestClusterBackup {
+    /// Returns the file that this object stands for, if it was restored and not just applied again.
+    pub fn earlier(&self) -> Option<Earlier> {
+        let Some(file) = self.annotations().get(FILE_ANNOTATION) else {
+            let is_restored = self.labels().contains_key(VELERO_RESTORE);
+            return is_restored.then_some(Earlier::Newest);
+        };
+        // A copy under another name is a new backup, and a tenant must not reach another guest's file.
+        let dir = format!("{}/{}", self.namespace()?, self.spec.cluster_name);
+        let is_own = split_file(file) == Some((&dir, &self.name_any()));
+        is_own.then(|| Earlier::Named(file.clone()))
+    }
+}
+
+/// Splits `DIR/TIME-NAME.tar.gz.age` into the directory and the backup's name.
+pub fn split_file(file: &str) -> Option<(&str, &str)> {
+    let (dir, name) = file.strip_suffix(FILE_SUFFIX)?.rsplit_once('/')?;
+    Some((dir, name.split_once('-')?.1))
+}
+
+/// What a backup Pod adds to its [`BackupResult`] if it describes an [`Earlier`] file.
 #[derive(Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]

@@ -90,8 +90,8 @@ pub const RULES: &[Rule] = &[
     rule(
         "guestcluster.dev",
         &["guestclusterbackups"],
-        &["get", "list", "watch", "create", "delete"],
-        "schedule backups, apply retention",
+        &["get", "list", "watch", "create", "patch", "delete"],
+        "schedule backups, record their files, apply retention",
     ),
     rule(
         "guestcluster.dev",

@@ -7,6 +7,7 @@ use std::io::{self, BufReader, BufWriter, Read, Write};
 use flate2::Compression;
 use flate2::read::MultiGzDecoder;
 use flate2::write::GzEncoder;
+use guestcluster_api::{labels, names};
 use ring::digest::SHA256_OUTPUT_LEN;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -42,6 +43,13 @@ pub struct Manifest {
     pub revision: i64,
     /// The machine that served the snapshot.
     pub machine: String,
+    /// The backup's `status.clusterUID`. Use [`Header::history_uid`], because older files lack it.
+    #[serde(
+        default,
+        rename = "clusterUID",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub cluster_uid: Option<String>,
 }
 
 /// Everything in a backup but the snapshot. It holds private keys.
@@ -54,6 +62,15 @@ pub struct Header {
 }
 
 impl Header {
+    /// Returns what tells apart the backups of guests with the same name.
+    pub fn history_uid(&self) -> Option<&str> {
+        self.manifest.cluster_uid.as_deref().or_else(|| {
+            let ca = self.object("Secret", &names::secrets::ca(&self.manifest.cluster))?;
+            let history = ca["metadata"]["annotations"][labels::HISTORY_UID].as_str();
+            history.or(ca["metadata"]["labels"][labels::CLUSTER_UID].as_str())
+        })
+    }
+
     /// Finds a saved object.
     pub fn object(&self, kind: &str, name: &str) -> Option<&Value> {
         let mut objects = self.resources.iter();

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use guestcluster_api::backup::{FILE_ANNOTATION, VELERO_RESTORE};
 use guestcluster_api::{GuestCluster, GuestClusterBackup, labels};
 use guestcluster_planner::backup::{self, BackupState};
 use guestcluster_shell::NamespacedName;
@@ -14,13 +15,19 @@ use kube::core::ObjectMeta;
 
 use crate::cache::stores::Stores;
 
+/// The limit of `status.location.file`.
+const MAX_FILE_BYTES: usize = 500;
+
 /// Keeps only the metadata that decisions read, because a tenant can fill the rest.
 pub(crate) fn slim(backup: &mut GuestClusterBackup) {
     let mut meta = std::mem::take(&mut backup.metadata);
-    let trigger = meta
-        .labels
+    let mut kept = meta.labels.take().unwrap_or_default();
+    kept.retain(|key, _| key == labels::BACKUP_TRIGGER || key == VELERO_RESTORE);
+    let file = meta
+        .annotations
         .as_mut()
-        .and_then(|all| all.remove_entry(labels::BACKUP_TRIGGER));
+        .and_then(|all| all.remove_entry(FILE_ANNOTATION))
+        .filter(|(_, file)| file.len() <= MAX_FILE_BYTES);
     backup.metadata = ObjectMeta {
         name: meta.name,
         namespace: meta.namespace,
@@ -29,7 +36,8 @@ pub(crate) fn slim(backup: &mut GuestClusterBackup) {
         generation: meta.generation,
         creation_timestamp: meta.creation_timestamp,
         deletion_timestamp: meta.deletion_timestamp,
-        labels: trigger.map(|label| [label].into()),
+        labels: (!kept.is_empty()).then_some(kept),
+        annotations: file.map(|file| [file].into()),
         // Only their presence matters.
         finalizers: meta.finalizers.map(|_| vec![String::new()]),
         owner_references: meta
@@ -90,6 +98,7 @@ mod tests {
             let names: Vec<_> = (0..count).map(|n| format!("example.com/k{n}")).collect();
             let mut map: BTreeMap<_, _> = names.iter().map(|name| (&**name, "value")).collect();
             map.insert(labels::BACKUP_TRIGGER, "schedule");
+            map.extend([(VELERO_RESTORE, "r"), (FILE_ANNOTATION, "f")]);
             let owner = json!({ "apiVersion": "v1", "kind": "Pod", "name": "p", "uid": "u" });
             let metadata = json!({
                 "name": "b", "labels": map, "annotations": map, "finalizers": names,
@@ -103,6 +112,8 @@ mod tests {
         };
         assert_eq!(cached(5000), cached(1));
         assert_eq!(cached(1).labels()[labels::BACKUP_TRIGGER], "schedule");
+        assert_eq!(cached(1).labels()[VELERO_RESTORE], "r");
+        assert_eq!(cached(1).annotations()[FILE_ANNOTATION], "f");
         assert!(!cached(1).finalizers().is_empty() && !cached(1).owner_references().is_empty());
     }
 }

@@ -8,7 +8,7 @@ mod volumes;
 use std::sync::Arc;
 use std::time::Duration;
 
-use guestcluster_api::backup::{BackupPhase, GuestClusterBackupStatus};
+use guestcluster_api::backup::{BackupPhase, FILE_ANNOTATION, GuestClusterBackupStatus};
 use guestcluster_api::{GuestCluster, GuestClusterBackup, labels};
 use guestcluster_planner::backup::pod::Pods;
 use guestcluster_planner::backup::{
@@ -26,7 +26,7 @@ use guestcluster_shell::health::Health;
 use guestcluster_shell::queue::{Limits, Loop, Queue, Requeue};
 use guestcluster_shell::shutdown::Shutdown;
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use kube::api::PropagationPolicy;
+use kube::api::{Patch, PatchParams, PropagationPolicy};
 use kube::{Api, ResourceExt};
 use tracing::info;
 
@@ -176,6 +176,7 @@ impl Reconcile<'_> {
                     .await
             }
             Step::SetStatus(backup, status) => self.set_status(backup, &status).await,
+            Step::Annotate(backup, file) => self.annotate(backup, file).await,
             Step::Start(backup, task) => self.start_or_fail(backup, task).await,
             Step::Delete(backup) => {
                 self.delete_snapshots(backup).await?;
@@ -289,6 +290,22 @@ impl Reconcile<'_> {
                 self.context.events.publish(backup, event).await;
             }
         }
+        Ok(())
+    }
+
+    async fn annotate(&self, backup: &GuestClusterBackup, file: &str) -> Result<(), Error> {
+        self.context.leader.check()?;
+        // The UID keeps the annotation off an object that has just been applied again.
+        let patch = Patch::Merge(serde_json::json!({
+            "metadata": { "uid": backup.uid(), "annotations": { FILE_ANNOTATION: file } },
+        }));
+        let (api, name) = (self.api::<GuestClusterBackup>(), backup.name_any());
+        let (writer, params) = (self.context.infra.writer, PatchParams::default());
+        let call = format!("annotate GuestClusterBackup {name}");
+        let written = writer
+            .with_timeout(call, api.patch(&name, &params, &patch))
+            .await?;
+        self.expectations.wrote(&self.guest, &written, monotonic());
         Ok(())
     }
 

@@ -17,8 +17,8 @@ pub(crate) mod upgrade;
 pub(crate) mod volumes;
 
 use guestcluster_api::backup::{
-    BackupLocation, BackupPhase, BackupPolicy, FILE_SUFFIX, GuestClusterBackupStatus,
-    VolumeSnapshots,
+    BackupLocation, BackupPhase, BackupPolicy, FILE_ANNOTATION, FILE_SUFFIX,
+    GuestClusterBackupStatus, VolumeSnapshots,
 };
 use guestcluster_api::operations::{Activity, Mode, Signals};
 use guestcluster_api::{GuestCluster, GuestClusterBackup};
@@ -65,6 +65,8 @@ pub enum Step<'a> {
     Create(Box<GuestClusterBackup>),
     /// Write a backup's status.
     SetStatus(&'a GuestClusterBackup, Box<GuestClusterBackupStatus>),
+    /// Set a backup's [`FILE_ANNOTATION`] to this file.
+    Annotate(&'a GuestClusterBackup, &'a str),
     /// Create a Pod. If that is refused, [`record`] the refusal as the task's failure.
     Start(&'a GuestClusterBackup, Task),
     /// Delete a Pod and its input Secret.
@@ -127,6 +129,14 @@ pub fn next_step_with<'a>(input: &Input<'a>, storage: &Storage) -> Option<Step<'
         .or_else(manual)
         .or_else(|| expire(false))
         .or_else(|| live().find_map(acknowledge_edit))
+        .or_else(|| live().find_map(name_file))
+}
+
+/// Without the annotation, a restored copy of the object could not tell which file is its own.
+fn name_file(backup: &GuestClusterBackup) -> Option<Step<'_>> {
+    let file = &backup.status.as_ref()?.location.as_ref()?.file;
+    let is_named = backup.annotations().get(FILE_ANNOTATION) == Some(file);
+    (phase(backup) == BackupPhase::Completed && !is_named).then_some(Step::Annotate(backup, file))
 }
 
 /// The statuses of earlier releases have no generation, and need no write.

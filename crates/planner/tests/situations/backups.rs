@@ -5,7 +5,7 @@
 mod ownership;
 mod volumes;
 
-use guestcluster_api::backup::{BackupPhase, BackupPolicy, BackupResult, DAMAGED};
+use guestcluster_api::backup::{BackupPhase, BackupPolicy, BackupResult, DAMAGED, FILE_ANNOTATION};
 use guestcluster_api::{GuestCluster, GuestClusterBackup, Reason};
 use guestcluster_planner::backup::{self, BackupState, Input, Step, Storage, Task, TaskPod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -93,6 +93,11 @@ impl Site {
                     .find(|other| *other == backup)
                     .unwrap()
                     .status = Some(*status);
+            }
+            Some(Step::Annotate(backup, file)) => {
+                let live = self.backups.iter_mut().find(|other| *other == backup);
+                let annotations = live.unwrap().annotations_mut();
+                annotations.insert(FILE_ANNOTATION.to_owned(), file.to_owned());
             }
             Some(Step::Start(backup, task)) => {
                 assert!(pods.iter().all(|pod| pod.terminating));

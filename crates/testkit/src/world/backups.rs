@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use guestcluster_api::GuestClusterBackup;
-use guestcluster_api::backup::BackupResult;
+use guestcluster_api::backup::{BackupResult, FILE_ANNOTATION};
 use guestcluster_planner::backup::{
     BackupState, History, Input, Step, Task, TaskPod, next_step, state,
 };
@@ -83,6 +83,17 @@ impl World {
                     Arc::make_mut(live).status = Some((*status).clone());
                 }
                 format!("backup {} is {:?}", backup.name_any(), status.phase)
+            }
+            Step::Annotate(backup, file) => {
+                for live in own
+                    .objects
+                    .iter_mut()
+                    .filter(|live| live.uid() == backup.uid())
+                {
+                    let annotations = Arc::make_mut(live).annotations_mut();
+                    annotations.insert(FILE_ANNOTATION.to_owned(), file.to_owned());
+                }
+                format!("backup {} names its file", backup.name_any())
             }
             Step::Start(backup, task) => {
                 self.start_backup_pod(backup, task);

@@ -1,10 +1,11 @@
 //! Backups and restores together with add-ons, deletion and recreated objects.
 
 use anyhow::{Context as _, Result, ensure};
+use guestcluster_api::backup::FILE_ANNOTATION;
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::{GuestClusterBackup, labels, names};
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim};
-use kube::api::{ListParams, Patch, PatchParams};
+use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::{Api, Resource, ResourceExt};
 use serde_json::json;
 
@@ -116,16 +117,30 @@ pub(crate) async fn set_addons(cluster: &Cluster<'_>, addons: &[(&str, bool)]) -
     .await
 }
 
-/// A backup object that is applied again gets its old file, and missing storage shows at once.
+/// A backup object that is applied again takes a new backup, and a restored copy gets its old file.
+/// Missing storage shows at once.
 pub async fn recreate_backup_object(env: &TestEnv) -> Result<()> {
     let cluster = &guest(env).await?;
     let first = back_up(cluster, storage::pvc(cluster).await?, "from-git").await?;
     let namespace = cluster.namespace;
-    kubectl(env, &format!("-n {namespace} delete gcb from-git")).await?;
-    ensure_fails(
-        storage::take(cluster, "from-git").await,
-        "choose another --name",
-    )?;
+    let delete = format!("-n {namespace} delete gcb from-git");
+    let annotations = until("the backup names its file", TIMEOUT, || async {
+        let all = api(cluster).get("from-git").await?.metadata.annotations;
+        Ok(all.filter(|all| all.contains_key(FILE_ANNOTATION)))
+    })
+    .await?;
+    kubectl(env, &delete).await?;
+    let again = storage::take(cluster, "from-git").await?;
+    ensure!(
+        path(cluster, &again).await? != path(cluster, &first).await?,
+        "no new backup was taken"
+    );
+    kubectl(env, &delete).await?;
+    let mut copy = GuestClusterBackup::new("from-git", first.spec.clone());
+    copy.metadata.annotations = Some(annotations);
+    api(cluster).create(&PostParams::default(), &copy).await?;
+    let wait = format!("-n {namespace} wait gcb/from-git --for=condition=Taken=False --timeout=3m");
+    kubectl(env, &wait).await?;
     let facts = |backup: GuestClusterBackup| {
         let status = backup.status.unwrap_or_default();
         (

@@ -48,12 +48,15 @@ impl Reconcile<'_> {
                 status.start_time.as_ref().map_or_else(now, |time| time.0)
             ),
             kubernetes_version: status.kubernetes_version.clone().unwrap_or_default(),
+            cluster_uid: status.cluster_uid.clone(),
             ..Manifest::default()
         };
         let (key, uid) = (&self.guest, &desired.identity.uid);
         let members = etcd_urls(key, &machines::of_guest(self.context.stores, key, uid));
         let mut args = member_args(members, pods.backup.spec.machine.as_deref())?;
         args.push(format!("--manifest={}", json!(manifest)));
+        let earlier = pods.backup.earlier();
+        args.extend(earlier.map(|earlier| format!("--earlier={}", json!(earlier))));
         let pod = pods.save(&args);
         let (resources, omitted) = pack(self.resources(&cluster, &desired).await?)?;
         if !omitted.is_empty() {

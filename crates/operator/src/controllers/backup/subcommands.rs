@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use flate2::read::GzDecoder;
 use guestcluster_api::PodFailure;
-use guestcluster_api::backup::{BackupLocation, IDENTITY_KEY, mounts};
+use guestcluster_api::backup::{BackupLocation, Earlier, IDENTITY_KEY, mounts};
 use guestcluster_api::restore::{KEY_DIGESTS, READY_PORT, SNAPSHOT_PORT, SnapshotTask};
 use guestcluster_backup::archive::{Header, Manifest, RESOURCES};
 use guestcluster_backup::etcd::Tls;
@@ -97,6 +97,9 @@ pub struct Save {
     member: Vec<(String, String)>,
     #[arg(long)]
     allow_unhealthy: bool,
+    /// Describe this file instead.
+    #[arg(long, value_parser = json::<Earlier>)]
+    earlier: Option<Earlier>,
     #[arg(long, default_value = mounts::INPUT)]
     input_dir: PathBuf,
     #[arg(long, default_value = mounts::KEY)]
@@ -199,7 +202,9 @@ fn save(options: Save) -> anyhow::Result<String> {
     };
     let keys = Keys::read(&options.key_dir.join(IDENTITY_KEY))?;
     let (store, file) = (options.file.store()?, &options.file.location.file);
-    if let Some(result) = earlier::find(&store, &keys, file)? {
+    if let Some(earlier) = options.earlier
+        && let Some(result) = earlier::find(&store, &keys, file, earlier)?
+    {
         return Ok(result.to_string());
     }
     let result = source.save(header, &keys, &store, file)?;

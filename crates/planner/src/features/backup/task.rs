@@ -203,8 +203,7 @@ pub(super) fn shorten(message: &str) -> String {
 /// have retention delete a file that was kept on purpose.
 fn adopt(status: &mut GuestClusterBackupStatus, earlier: EarlierFile) {
     status.message = Some(shorten(&format!(
-        "No backup was taken, because the file {} from {:.0} has this name. This object describes \
-         that file: for a new backup, choose another name",
+        "No backup was taken: this object is a restored copy, and describes the file {} from {:.0}",
         earlier.file, earlier.start_time.0
     )));
     if let Some(location) = &mut status.location {

@@ -1,5 +1,6 @@
 //! Whose backups count: not an earlier guest's, a tenant's imitations or those at another location.
 
+use guestcluster_api::backup::{Earlier, VELERO_RESTORE};
 use guestcluster_api::labels::BACKUP_TRIGGER;
 use guestcluster_api::restore::{RestorePhase, RestoreStatus};
 use rstest::rstest;
@@ -176,6 +177,49 @@ fn missing_or_changed_storage_shows_at_once() {
     (site.failing, site.error) = (Some(Task::Rehearse), "encrypted with another key");
     site.run(1);
     assert_eq!(site.state().reason, Reason::RehearsalFailed);
+}
+
+#[test]
+fn only_a_restored_copy_stands_for_the_old_file() {
+    let mut site = Site::new();
+    site.policy().suspend = true;
+    site.request();
+    site.backups[0].metadata.namespace = site.guest.namespace();
+    let applied = site.backups[0].clone();
+    site.run(1);
+    let mut copy = site.backups[0].clone();
+    let file = copy.status.take().unwrap().location.unwrap().file;
+    assert_eq!(applied.earlier(), None);
+    assert_eq!(copy.earlier(), Some(Earlier::Named(file.clone())));
+
+    let edits: [fn(&mut GuestClusterBackup); 3] = [
+        |copy| copy.metadata.name = Some("renamed".to_owned()),
+        |copy| copy.metadata.namespace = Some("other".to_owned()),
+        |copy| copy.spec.cluster_name = "other".to_owned(),
+    ];
+    for edit in edits {
+        let mut copy = copy.clone();
+        edit(&mut copy);
+        assert_eq!(copy.earlier(), None);
+    }
+
+    copy.labels_mut()
+        .insert(VELERO_RESTORE.to_owned(), "r".to_owned());
+    assert_eq!(copy.earlier(), Some(Earlier::Named(file)));
+    copy.metadata.annotations = None;
+    assert_eq!(copy.earlier(), Some(Earlier::Newest));
+}
+
+#[test]
+fn backups_of_an_earlier_release_only_get_the_annotation() {
+    let mut site = Site::new();
+    site.run(70);
+    let (expected, steps) = (site.backups.clone(), site.steps);
+    for backup in &mut site.backups {
+        backup.metadata.annotations = None;
+    }
+    site.run(2);
+    assert_eq!((site.steps - steps, site.backups), (2, expected));
 }
 
 #[test]
