@@ -154,36 +154,49 @@ async fn create(
         !guest.spec.paused,
         "GuestCluster {cluster} is paused: set spec.paused to false"
     );
-    let spec = GuestClusterBackupSpec {
-        cluster_name: cluster.clone(),
-        machine: request.machine.clone(),
-        expire: false,
-    };
-    let mut backup = GuestClusterBackup::new(request.name.as_deref().unwrap_or_default(), spec);
-    backup.metadata.generate_name = request.name.is_none().then(|| format!("{cluster}-manual-"));
-    let name = api
-        .create(&PostParams::default(), &backup)
-        .await?
-        .name_any();
-    println!("Created GuestClusterBackup {name}");
+    let mut backup = named_by_server(cluster, &format!("{cluster}-manual-"));
+    backup.spec.machine.clone_from(&request.machine);
+    backup.metadata.name.clone_from(&request.name);
+    backup
+        .metadata
+        .generate_name
+        .take_if(|_| request.name.is_some());
+    let name = submit(api, &backup).await?;
     if !request.no_wait {
-        return wait_for_file(api, &name).await;
-    }
-    if request.name.is_some() {
-        eprintln!(
-            "Warning: no backup is taken if the file of an earlier {name} still exists: check the \
-             condition Taken"
-        );
+        wait_for_file(api, &name).await?;
+        wait_for_volumes(api, &name).await?;
     }
     Ok(())
 }
 
-async fn wait_for_file(api: &Api<GuestClusterBackup>, name: &str) -> anyhow::Result<()> {
+/// Returns a backup whose name starts with `prefix`.
+pub fn named_by_server(cluster: &str, prefix: &str) -> GuestClusterBackup {
+    let spec = GuestClusterBackupSpec {
+        cluster_name: cluster.to_owned(),
+        ..GuestClusterBackupSpec::default()
+    };
+    let mut backup = GuestClusterBackup::new("", spec);
+    backup.metadata.generate_name = Some(prefix.to_owned());
+    backup
+}
+
+/// Creates the backup, and returns its name.
+pub async fn submit(
+    api: &Api<GuestClusterBackup>,
+    backup: &GuestClusterBackup,
+) -> anyhow::Result<String> {
+    let name = api.create(&PostParams::default(), backup).await?.name_any();
+    println!("Created GuestClusterBackup {name}");
+    Ok(name)
+}
+
+pub async fn wait_for_file(api: &Api<GuestClusterBackup>, name: &str) -> anyhow::Result<()> {
     let (mut shown, mut pending_polls) = (String::new(), 0..MAX_PENDING_POLLS);
     loop {
         let status = api.get(name).await?.status.unwrap_or_default();
         let message = status.message.unwrap_or_default();
         if let (Some(result), Some(location)) = (status.result, status.location) {
+            // An operator of release 0.3.0 reuses the file of a reused name.
             ensure!(
                 status.cluster_generation.is_some(),
                 "no backup was taken, because {} has this name: choose another --name",
@@ -195,7 +208,7 @@ async fn wait_for_file(api: &Api<GuestClusterBackup>, name: &str) -> anyhow::Res
                 mebibytes(result.size),
                 result.revision
             );
-            return wait_for_volumes(api, name).await;
+            return Ok(());
         }
         ensure!(
             status.phase != BackupPhase::Failed,
@@ -215,7 +228,7 @@ async fn wait_for_file(api: &Api<GuestClusterBackup>, name: &str) -> anyhow::Res
     }
 }
 
-async fn wait_for_volumes(api: &Api<GuestClusterBackup>, name: &str) -> anyhow::Result<()> {
+pub async fn wait_for_volumes(api: &Api<GuestClusterBackup>, name: &str) -> anyhow::Result<()> {
     let mut shown = None;
     for _ in 0..MAX_PENDING_POLLS {
         let status = api.get(name).await?.status.unwrap_or_default();

@@ -1,6 +1,9 @@
 //! `kubectl guestcluster restore`: requests a restore and follows its progress.
 
 mod access;
+mod choice;
+mod precaution;
+mod progress;
 mod recreate;
 mod revert;
 mod source;
@@ -13,7 +16,7 @@ use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use guestcluster_api::operations::Activity;
 use guestcluster_api::restore::{RestorePhase, RestoreRequest, RestoreStatus};
-use guestcluster_api::{ConditionType, GuestCluster, Reason};
+use guestcluster_api::{GuestCluster, Reason};
 use guestcluster_planner::desired::InForce;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
@@ -22,6 +25,7 @@ use serde_json::{Value, json};
 use crate::adopt::execute::prompt;
 use crate::connection::Connection;
 use crate::plan::cost;
+use progress::progress;
 use source::Source;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -29,9 +33,9 @@ const MAX_POLL_FAILURES: u32 = 20;
 
 /// Restore a guest from a backup or a surviving etcd member.
 ///
-/// The default is the newest backup that no rehearsal found damaged. If the GuestCluster no longer
-/// exists, it is recreated from the backup, with its CAs. Interrupting the command does not stop
-/// the restore.
+/// The default is the newest backup that no rehearsal found damaged, unless several guests had this
+/// name. A guest that still answers is backed up first. If the GuestCluster no longer exists, it is
+/// recreated from the backup, with its CAs. Interrupting the command does not stop the restore.
 #[derive(Args)]
 #[allow(
     clippy::struct_excessive_bools,
@@ -61,6 +65,9 @@ pub struct Options {
     /// Also replace the data of the guest's volumes with the backup's snapshots.
     #[arg(long, conflicts_with_all = ["from_member", "cancel", "follow"])]
     volumes: bool,
+    /// Discard the guest's current state without backing it up first.
+    #[arg(long, conflicts_with_all = ["cancel", "follow"])]
+    skip_backup: bool,
     /// Abandon the restore in progress, and return to the old machines.
     #[arg(long, group = "mode")]
     cancel: bool,
@@ -167,7 +174,15 @@ impl Command<'_> {
                 .map(|patch| patch.to_string()),
             ..source.request.clone()
         };
-        self.submit(cluster, &request, &consequences(cluster, &source))
+        let backs_up = self.needs_backup(cluster)?;
+        let precaution = match (backs_up, self.options.dry_run) {
+            (true, false) => "The current state is backed up first.",
+            (true, true) => "Take a backup before you apply this request yourself.",
+            (false, _) if request.machine.is_some() => "",
+            (false, _) => "The current state is not backed up.",
+        };
+        let warning = format!("{}\n{precaution}", consequences(cluster, &source));
+        self.submit(cluster, &request, warning.trim_end(), backs_up)
             .await
     }
 
@@ -194,6 +209,7 @@ impl Command<'_> {
                 ..request.clone()
             },
             &format!("{warning}{notice}"),
+            false,
         )
         .await
     }
@@ -203,11 +219,15 @@ impl Command<'_> {
         cluster: &InForce,
         request: &RestoreRequest,
         warning: &str,
+        backs_up: bool,
     ) -> anyhow::Result<u32> {
         let mut patch = self.options.patch.clone().unwrap_or_default();
         patch["metadata"]["uid"] = json!(cluster.uid());
         patch["spec"]["restore"] = replacing(&json!(cluster.spec.restore), json!(request));
         if self.confirm_patch(cluster, warning, &patch).await? {
+            if backs_up {
+                self.back_up().await?;
+            }
             let params = PatchParams::default().validation_strict();
             self.clusters()
                 .patch(&self.options.name, &params, &Patch::Merge(patch))
@@ -320,46 +340,6 @@ fn replacing(old: &Value, mut new: Value) -> Value {
         }
     }
     new
-}
-
-/// Returns the line to show, and whether the restore has ended.
-fn progress(
-    cluster: &GuestCluster,
-    id: u32,
-    is_cancelling: bool,
-) -> anyhow::Result<(String, bool)> {
-    ensure!(
-        last_id(cluster) == Some(id),
-        "spec.restore was removed or replaced by someone else"
-    );
-    let restore = status(cluster).filter(|restore| restore.request.id == id);
-    match restore.map(|restore| (restore.phase, restore.message.as_deref())) {
-        Some((RestorePhase::Completed, _)) if is_cancelling => {
-            bail!("restore {id} had already completed")
-        }
-        Some((RestorePhase::Completed, _)) => return Ok((format!("Restore {id} completed"), true)),
-        Some((RestorePhase::Cancelled | RestorePhase::Failed, _)) if is_cancelling => {
-            return Ok((format!("Restore {id} was cancelled"), true));
-        }
-        Some((RestorePhase::Cancelled, _)) => bail!("restore {id} was cancelled"),
-        Some((RestorePhase::Failed, error)) => bail!(
-            "restore {id} failed, and the guest keeps its machines and data: {}",
-            error.unwrap_or_default()
-        ),
-        _ => {}
-    }
-    let conditions = cluster.status.iter().flat_map(|status| &status.conditions);
-    let mut current = conditions.filter(|c| {
-        let is_progress = c.type_ == ConditionType::Reconciling.as_str()
-            || c.type_ == ConditionType::Stalled.as_str();
-        is_progress && c.status == "True" && c.observed_generation == cluster.metadata.generation
-    });
-    Ok((
-        current
-            .next()
-            .map_or("Waiting for the operator".to_owned(), |c| c.message.clone()),
-        false,
-    ))
 }
 
 /// Says what a restore in place destroys.

@@ -40,7 +40,7 @@ guest get configmap precious
 step cancel a restore
 kubectl guestcluster backup create prod --name before-mistake -n tenant-a
 guest delete configmap precious
-timeout 4 kubectl guestcluster restore prod -n tenant-a --backup before-mistake --yes || [ $? = 124 ]
+timeout 4 kubectl guestcluster restore prod -n tenant-a --backup before-mistake --skip-backup --yes || [ $? = 124 ]
 confirm kubectl guestcluster restore prod -n tenant-a --cancel
 settle
 refused guest get configmap precious | has NotFound
@@ -48,4 +48,5 @@ refused guest get configmap precious | has NotFound
 step restore a backup
 confirm kubectl guestcluster restore prod -n tenant-a --backup before-mistake
 guest get configmap precious
+kubectl guestcluster backup list -n tenant-a | has 'prod-before-restore-.* Completed'
 settle

@@ -79,7 +79,10 @@ pub(super) async fn by_command(
 ) -> Result<()> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["restore", &guest.name, "-n", &guest.namespace, "--yes"]);
-    command.args(["--backup", backup]).args(flag);
+    // The guest is the game day's own, and another backup would be left behind.
+    command
+        .args(["--backup", backup, "--skip-backup"])
+        .args(flag);
     command.args(connection.as_user.iter().flat_map(|user| ["--as", user]));
     let groups = connection.as_group.iter();
     command.args(groups.flat_map(|group| ["--as-group", group]));

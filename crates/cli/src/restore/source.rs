@@ -3,16 +3,17 @@
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use guestcluster_api::backup::{
-    ACCESS_KEY_ID, BackupLocation, CA_KEY, Destination, FILE_SUFFIX, S3Destination, SECRET_KEY,
+    ACCESS_KEY_ID, BackupLocation, CA_KEY, Destination, IDENTITY_KEY, S3Destination, SECRET_KEY,
 };
 use guestcluster_api::restore::RestoreRequest;
 use guestcluster_api::{GuestCluster, GuestClusterBackup};
-use guestcluster_backup::{S3Credentials, S3Options, Store};
+use guestcluster_backup::{Keys, S3Credentials, S3Options, Store};
 use guestcluster_planner::backup::history_uid;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt};
 
-use super::Command;
+use super::choice::{self, Candidate};
+use super::{Command, precaution};
 use crate::connection::list;
 
 /// A bucket to restore from, for backups that have no GuestClusterBackup.
@@ -100,7 +101,8 @@ impl Command<'_> {
         }
         source.request.volumes = self.options.volumes;
         let volumes = if self.options.volumes {
-            "\nSo will all later writes to the backup's volumes. Every worker is restarted."
+            "\nSo will all later writes to the backup's volumes. Every worker is restarted.\n\
+             Some storage, such as Longhorn, also deletes all snapshots of those volumes."
         } else {
             ""
         };
@@ -125,17 +127,30 @@ impl Command<'_> {
             );
             return Ok(backup);
         }
+        let mut all = list(api, None).await?;
+        all.retain(|backup| backup.spec.cluster_name == self.options.name && !backup.spec.expire);
+        all.sort_by_key(|backup| backup.status.as_ref()?.start_time.clone());
         let uid = cluster.map(history_uid);
-        let usable = list(api, None).await?.into_iter().filter(|backup| {
-            backup.spec.cluster_name == self.options.name
-                && !backup.spec.expire
-                && backup.status.as_ref().is_some_and(|status| {
-                    status.result.is_some()
-                        && (uid.is_none() || status.cluster_uid == uid)
-                        && status.rehearsal.as_ref().is_none_or(|r| !r.damaged)
-                })
-        });
-        usable.max_by_key(|backup| backup.status.as_ref()?.start_time.clone()).context(
+        let candidate = |backup: &GuestClusterBackup| {
+            let status = backup
+                .status
+                .as_ref()
+                .filter(|status| status.result.is_some())?;
+            Some(Candidate {
+                name: backup.name_any(),
+                history: status
+                    .cluster_uid
+                    .clone()
+                    .unwrap_or_else(|| "unknown".to_owned()),
+                started: status.start_time.as_ref()?.0.to_string(),
+                is_eligible: (uid.is_none() || status.cluster_uid == uid)
+                    && status.rehearsal.as_ref().is_none_or(|last| !last.damaged)
+                    && !precaution::is_one(&self.options.name, &backup.name_any()),
+            })
+        };
+        let candidates: Vec<_> = all.iter().filter_map(candidate).collect();
+        let name = choice::newest(&candidates, "--backup")?.map(|one| &one.name);
+        all.into_iter().find(|backup| Some(&backup.name_any()) == name).context(
             "the guest has no completed backup that is undamaged: use --backup, --file, --s3-endpoint or --from-member",
         )
     }
@@ -169,20 +184,18 @@ impl Command<'_> {
     }
 
     async fn newest_file(&self, s3: &S3Destination) -> anyhow::Result<String> {
-        let (store, dir) = (
-            self.store(s3).await?,
-            format!("{}/{}", self.namespace, self.options.name),
-        );
+        let store = self.store(s3).await?;
+        let key = self.options.bucket.key_secret.as_deref();
+        let key = value(
+            &self.secret(key.context("set --key-secret")?).await?,
+            IDENTITY_KEY,
+        )?;
+        let (namespace, name) = (self.namespace.clone(), self.options.name.clone());
         tokio::task::spawn_blocking(move || {
-            let mut files = store.list(&dir)?;
-            files.retain(|stored| stored.file.ends_with(FILE_SUFFIX));
-            // The newest may belong to an empty guest that was created after the loss.
-            for stored in files.iter().rev().take(5) {
-                eprintln!("Found {} ({} bytes)", stored.file, stored.size);
-            }
-            let newest = files.pop().map(|stored| stored.file);
+            let files = choice::files(&store, &Keys::parse(&key)?, &namespace, &name)?;
+            let newest = choice::newest(&files, "--file")?.map(|one| one.name.clone());
             newest.with_context(|| {
-                format!("the bucket has no backup under {dir}/: check --s3-prefix, or use --file")
+                format!("the bucket has no backup under {namespace}/{name}/: check --s3-prefix, or use --file")
             })
         })
         .await?

@@ -3,6 +3,7 @@ use guestcluster_backup::archive::{Header, Manifest};
 use http::StatusCode;
 
 use super::*;
+mod precautions;
 use crate::connection::fake;
 
 #[derive(Parser)]
@@ -40,11 +41,13 @@ fn backup(day: u8, uid: &str, passed: bool) -> Value {
 }
 
 fn command<'a>(options: &'a Options, phase: &'static str) -> (Command<'a>, fake::Requests) {
+    let mut precaution = backup(4, "own", true);
+    precaution["metadata"]["name"] = json!("prod-before-restore-x");
     let items = [
         backup(1, "own", true),
         backup(2, "own", true),
         backup(3, "own", false),
-        backup(4, "earlier", true),
+        precaution,
     ];
     let (client, requests) = fake::client(move |line| {
         let list = json!({ "metadata": {}, "items": items });

@@ -48,7 +48,7 @@ pub async fn run(env: &TestEnv, results: &mut Results, workers: usize) -> Result
     back_up(cluster, storage::pvc(cluster).await?, NAME).await?;
     let mut timeline = Timeline::start(cluster, fakes)?;
     tokio::select! {
-        result = restore(cluster, &["--backup", NAME]) => result?,
+        result = restore(cluster, &["--backup", NAME, "--skip-backup"]) => result?,
         () = timeline.sample(fakes) => {}
     }
     measure("restore", Change::Create, timeline).await

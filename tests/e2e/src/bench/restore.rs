@@ -44,7 +44,7 @@ pub async fn run(env: &TestEnv, results: &mut Results, rounds: usize) -> Result<
             ])
             .await?;
             let ((), (verifying, stopping), seconds) = tokio::try_join!(
-                restore(cluster, &["--backup=bench"]),
+                restore(cluster, &["--backup=bench", "--skip-backup"]),
                 seconds_to_verify_and_stop(cluster),
                 seconds_until_serving(cluster, "restore-cp-2")
             )?;

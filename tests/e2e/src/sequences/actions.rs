@@ -227,6 +227,8 @@ impl Sequence<'_> {
             "-n",
             self.guest.namespace,
             "--yes",
+            // Backups are actions of their own, whose results the sequence tracks.
+            "--skip-backup",
         ];
         let arguments = [&command, flags].concat();
         let written = until("the plugin writes its request", TIMEOUT, || async {

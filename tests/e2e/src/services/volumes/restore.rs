@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use guestcluster_api::labels;
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_infra::progress::Progress;
-use guestcluster_infra::storage::{HOTPLUG_DIR, snapshots};
+use guestcluster_infra::storage::{CLONE_SECONDS, HOTPLUG_DIR, snapshots};
 use guestcluster_infra::tools::ensure_snapshot_crds;
 use serde_json::{Value, json};
 
@@ -27,6 +27,7 @@ use crate::{install, scenario};
 
 const TIMEOUT: Duration = Duration::from_secs(240);
 const CLAIM: &str = "data";
+const SLOW_CLONES: &str = "slow-clones";
 const BACKUP: &str = "with-volumes";
 /// Prints the name and checksum of every file.
 const CHECKSUMS: &str = "find . -type f | sort | xargs sha256sum";
@@ -75,7 +76,18 @@ async fn files_come_back(env: &TestEnv) -> Result<()> {
     ensure!(changed != before, "the changes did not reach the volume");
     guest_kubectl(cluster, &format!("delete pvc {CLAIM}"), "").await?;
 
-    restore::restore(cluster, &["--backup", BACKUP, "--volumes"]).await?;
+    let flags = ["--backup", BACKUP, "--volumes"];
+    with_snapshotter(env, restore::restore(cluster, &flags)).await?;
+    let state =
+        r"{.metadata.name}:{.status.volumes.ready}:{.metadata.annotations.guestcluster\.dev/file}";
+    let list = format!("-n {NAMESPACE} get gcb -o jsonpath={{range.items[*]}}{state},{{end}}");
+    let backups = kubectl(env, &list).await?;
+    let is_saved = |one: &str| one.starts_with("files-before-restore-") && one.contains(":1:");
+    ensure!(backups.split(',').any(is_saved), "{backups}");
+    ensure!(
+        backups.contains(&format!("-{BACKUP}.tar.gz.age")),
+        "{backups}"
+    );
     restore::wait_for_phase(cluster, &[RestorePhase::Completed]).await?;
     cluster.wait_until_healthy(1, 1).await?;
     let after = run(cluster, CHECKSUMS).await?;
@@ -118,7 +130,11 @@ async fn plug(driver: &Driver<'_>, volume: &str) -> Result<String> {
 /// Gives the guest a PVC, and returns the DataVolume that has its data.
 async fn provision(cluster: &Cluster<'_>) -> Result<String> {
     let driver = Driver::enable(cluster).await?;
-    let volume = driver.create(1).await?;
+    // No clone that is left to this storage is filled before the scenario ends.
+    let mut class = guestcluster_infra::storage::Driver::Network.class(SLOW_CLONES);
+    class["parameters"] = json!({ CLONE_SECONDS: "3600" });
+    apply(cluster.env, &class).await?;
+    let volume = driver.create_in(Some(SLOW_CLONES), 1).await?;
     let path = plug(&driver, &volume).await?;
     let node = json!({ "key": labels::NODE_POOL, "operator": "In", "values": ["general"] });
     let pv = json!({
@@ -145,20 +161,23 @@ async fn back_up(cluster: &Cluster<'_>) -> Result<()> {
     policy["volumeSnapshots"] = json!(true);
     cluster.edit(&json!({ "backup": policy })).await?;
     cluster.settle().await?;
+    let backup = with_snapshotter(cluster.env, storage::take(cluster, BACKUP)).await;
+    let volumes = json!(backup?.status.and_then(|status| status.volumes));
+    ensure!(volumes == json!({ "total": 1, "ready": 1 }), "{volumes}");
+    Ok(())
+}
+
+async fn with_snapshotter<T>(env: &TestEnv, work: impl Future<Output = Result<T>>) -> Result<T> {
     let snapshotter = async {
-        let env = cluster.env;
         loop {
             snapshots::take_pending(env.client(), env.infra()?.run_dir(), NAMESPACE).await?;
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
     };
-    let backup = tokio::select! {
-        taken = storage::take(cluster, BACKUP) => taken,
+    tokio::select! {
+        done = work => done,
         failed = snapshotter => failed,
-    };
-    let volumes = json!(backup?.status.and_then(|status| status.volumes));
-    ensure!(volumes == json!({ "total": 1, "ready": 1 }), "{volumes}");
-    Ok(())
+    }
 }
 
 /// Runs a script on the PVC, and returns its output.
