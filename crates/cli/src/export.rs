@@ -95,6 +95,9 @@ pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<(
         let export = export::export(cluster, &export_options);
         exports.push(export.with_context(|| format!("cannot export {}", cluster.name_any()))?);
     }
+    if options.with_pki {
+        crate::output::make_stdout_private()?;
+    }
     print!("{}", render(&exports, options.output)?);
     for (cluster, export) in clusters.iter().zip(&exports) {
         if clusters.len() > 1 {

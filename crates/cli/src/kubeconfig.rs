@@ -1,5 +1,6 @@
 //! `kubectl guestcluster kubeconfig`: prints or merges an administrator's kubeconfig for a guest.
 
+mod exchange;
 mod file;
 mod merge;
 mod oidc;
@@ -25,17 +26,19 @@ use kube::{Api, ResourceExt};
 
 use crate::connection::{Connection, is_forbidden, server_error};
 use crate::guests::{self, object_name};
-use crate::output::Document;
+use crate::output::{self, Document};
 use merge::Access;
 
 const DEFAULT_TTL: SignedDuration = SignedDuration::from_hours(8);
 
 /// Print an administrator's kubeconfig for a guest, or merge it into yours.
 ///
-/// If you may read the guest's CA Secret, a short-lived certificate is issued. Otherwise you get
-/// the long-lived one from the Secret NAME-kubeconfig.
+/// The certificate is new and short-lived. If you may not read the guest's CA Secret, the guest itself
+/// issues it, so you must be able to reach its API and to read the Secret NAME-kubeconfig.
 ///
-/// A merge keeps your other entries, comments and the file's permissions, or refuses the file. If
+/// A file that receives the key gets mode 600, also through a redirection.
+///
+/// A merge keeps your other entries and comments, or refuses the file. If
 /// any file in `$KUBECONFIG` uses the name, or the guest was recreated, the new entries get a suffix
 /// such as -2. A refresh finds renamed entries, and keeps a namespace, proxy or server that you set.
 #[derive(Args)]
@@ -46,10 +49,12 @@ pub struct Options {
     /// Namespace of the GuestCluster; default: the context's namespace.
     #[arg(short, long, value_name = "NAME", value_parser = object_name)]
     namespace: Option<String>,
-    /// Lifetime of the certificate, from 1m to 8760h; default: 8h. If set, never falls back to the
-    /// long-lived one.
+    /// Lifetime of the certificate, from 1m to 8760h; default: 8h. The guest issues none below 10m.
     #[arg(long, value_name = "DURATION", value_parser = ttl)]
     ttl: Option<SignedDuration>,
+    /// Use the shared certificate of the Secret NAME-kubeconfig, which lasts up to a year.
+    #[arg(long, conflicts_with_all = ["ttl", "oidc"])]
+    shared: bool,
     /// Sign in through the guest's OIDC provider with kubelogin. The result holds no secret.
     #[arg(long, conflicts_with = "ttl")]
     oidc: bool,
@@ -87,7 +92,12 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
             &oidc::access(&cluster, &options.oidc_scope)?,
         );
     }
-    let text = credentials(&Api::namespaced(client, namespace), &cluster, options.ttl).await?;
+    let secrets = Api::namespaced(client, namespace);
+    let text = if options.shared {
+        shared(&secrets, &options.name).await?
+    } else {
+        credentials(&secrets, &cluster, options.ttl.unwrap_or(DEFAULT_TTL)).await?
+    };
     let expiry = Timestamp::from_second(KubeconfigFacts::read(&text)?.client.not_after())?;
     ensure!(
         expiry > now(),
@@ -106,18 +116,23 @@ fn deliver(connection: &Connection, options: &Options, access: &Access) -> Resul
     let files = match &options.merge_into {
         Some(file) => vec![file.clone()],
         None if options.merge => connection.files(),
-        None => return options.output.print(&access.document()),
+        None => {
+            if access.has_key() {
+                output::make_stdout_private()?;
+            }
+            return options.output.print(&access.document());
+        }
     };
     let (file, context) = file::merge(&files, access)?;
     println!("Saved context {context} in {}", file.display());
     Ok(())
 }
 
-/// Returns a kubeconfig with a new certificate, or else the stored one.
+/// Returns a kubeconfig with a new certificate.
 async fn credentials(
     api: &Api<Secret>,
     cluster: &GuestCluster,
-    ttl: Option<SignedDuration>,
+    ttl: SignedDuration,
 ) -> Result<String> {
     let name = &cluster.name_any();
     let see = format!("see `kubectl guestcluster describe {name}`");
@@ -132,28 +147,28 @@ async fn credentials(
         .status
         .as_ref()
         .and_then(|status| status.credentials.as_ref()?.admin_group.as_deref());
-    let (ca, stored) = (secrets::ca(name), secrets::kubeconfig(name));
+    let ca = secrets::ca(name);
     let obstacle = match api.get_opt(&ca).await {
-        Ok(Some(secret)) => {
-            match issue(
-                &data(secret),
-                name,
-                group,
-                endpoint,
-                ttl.unwrap_or(DEFAULT_TTL),
-            ) {
-                Ok(text) => return Ok(text),
-                Err(error) => format!("Secret {ca} is invalid ({error})"),
-            }
-        }
+        Ok(Some(secret)) => match issue(&data(secret), name, group, endpoint, ttl) {
+            Ok(text) => return Ok(text),
+            Err(error) => format!("Secret {ca} is invalid ({error})"),
+        },
         Ok(None) => format!("Secret {ca} does not exist"),
         Err(error) if is_forbidden(&error) => format!("you may not read Secret {ca}"),
         Err(error) => return Err(server_error(error)),
     };
-    ensure!(
-        ttl.is_none(),
-        "cannot issue a certificate because {obstacle}: omit --ttl to get the long-lived one"
-    );
+    let shared = shared(api, name).await?;
+    exchange::short_lived(&shared, name, ttl).await.with_context(|| {
+        format!(
+            "{obstacle}, and the guest at {endpoint} issued no certificate (--shared needs neither, \
+             but lasts up to a year)"
+        )
+    })
+}
+
+async fn shared(api: &Api<Secret>, name: &str) -> Result<String> {
+    let stored = secrets::kubeconfig(name);
+    let see = format!("see `kubectl guestcluster describe {name}`");
     let secret = match api.get_opt(&stored).await {
         Err(error) if is_forbidden(&error) => {
             bail!("you may not read Secret {stored}: ask for a RoleBinding to the Role {stored}")
@@ -162,7 +177,6 @@ async fn credentials(
             .map_err(server_error)?
             .ok_or_else(|| anyhow!("Secret {stored} does not exist: {see}"))?,
     };
-    eprintln!("note: using the shared, long-lived certificate, because {obstacle}");
     Ok(String::from_utf8_lossy(data(secret).get(KUBECONFIG_KEY).unwrap_or_default()).into_owned())
 }
 

@@ -31,6 +31,7 @@ mod rotate;
 mod shape;
 mod signals;
 mod undrain;
+mod yaml;
 
 use std::process::ExitCode;
 

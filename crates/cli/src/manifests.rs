@@ -136,10 +136,8 @@ fn documents(text: &str) -> Result<Vec<Value>> {
     }
     // kubectl reads YAML 1.1, where 010 is 8.
     let options = serde_saphyr::options! { legacy_octal_numbers: true };
-    serde_saphyr::from_str_multiple_with_options(text, options).map_err(|error| {
-        let message = error.render_with_formatter(&serde_saphyr::UserMessageFormatter);
-        anyhow::anyhow!("invalid YAML or JSON: {message}")
-    })
+    serde_saphyr::from_str_multiple_with_options(text, options)
+        .map_err(|error| crate::yaml::invalid(&error))
 }
 
 /// Collects the GuestClusters in a document, which may be a List.

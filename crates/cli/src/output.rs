@@ -72,6 +72,26 @@ pub fn yaml<T: Serialize>(value: &T) -> Result<String> {
     Ok(serde_saphyr::to_string_with_options(value, options)?)
 }
 
+/// Call this before printing a private key. If stdout is a file, only its owner can read it afterwards.
+pub fn make_stdout_private() -> Result<()> {
+    #[cfg(unix)]
+    {
+        use std::os::fd::AsFd as _;
+        use std::os::unix::fs::PermissionsExt as _;
+
+        use anyhow::Context as _;
+
+        let file = std::fs::File::from(std::io::stdout().as_fd().try_clone_to_owned()?);
+        let metadata = file.metadata()?;
+        if metadata.is_file() && metadata.permissions().mode() & 0o077 != 0 {
+            file.set_permissions(std::fs::Permissions::from_mode(0o600)).context(
+                "other users can open the output file, and its mode cannot be set to 600: write the key to a file that you own",
+            )?;
+        }
+    }
+    Ok(())
+}
+
 /// Unlike `print!`, this does not panic when a reader such as `head` exits early.
 pub fn write(text: &str) -> Result<()> {
     match std::io::stdout().write_all(text.as_bytes()) {

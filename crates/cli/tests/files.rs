@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+#[path = "files/credentials.rs"]
+mod credentials;
 #[path = "files/existing_guest.rs"]
 mod existing_guest;
 #[path = "files/like_kubectl.rs"]

@@ -146,7 +146,13 @@ fn queues() -> Queues {
 
 /// The in-cluster API is never proxied: a `NO_PROXY` that is injected into Pods often omits its address.
 fn config() -> anyhow::Result<Config> {
-    let from_file = || anyhow::Ok(kubeconfig::resolve(&Kubeconfig::read()?, None)?);
+    let from_file = || {
+        let file = Kubeconfig::read().map_err(|error| kubeconfig::describe(&error));
+        anyhow::Ok(kubeconfig::resolve(
+            &file.map_err(anyhow::Error::msg)?,
+            None,
+        )?)
+    };
     from_file().or_else(|error| {
         Config::incluster().with_context(|| {
             format!("cannot load a kubeconfig ({error}) or the in-cluster configuration")

@@ -172,13 +172,17 @@ fn params(
 ) -> Result<CertificateParams, Error> {
     let mut params = CertificateParams::default();
     (params.not_before, params.not_after) = validity.checked()?.to_dates()?;
+    params.distinguished_name = subject(common_name, organization);
+    Ok(params)
+}
+
+pub(crate) fn subject(common_name: &str, organization: Option<&str>) -> DistinguishedName {
     let mut name = DistinguishedName::new();
     if let Some(organization) = organization {
         name.push(DnType::OrganizationName, organization);
     }
     name.push(DnType::CommonName, common_name);
-    params.distinguished_name = name;
-    Ok(params)
+    name
 }
 
 fn san(name: &SubjectAltName) -> Result<SanType, Error> {

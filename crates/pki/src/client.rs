@@ -1,6 +1,9 @@
 //! Identities of client certificates.
 
-use crate::{Certificate, PrivateKey};
+use rcgen::CertificateParams;
+
+use crate::ca::{generation_error, subject};
+use crate::{Certificate, Error, PrivateKey, pem};
 
 /// The identity in a client certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,6 +41,18 @@ impl ClientProfile {
             Self::Operator => Some("system:masters"),
             Self::Etcd | Self::Csi | Self::Autoscaler => None,
         }
+    }
+
+    /// Returns a new key, and the PEM request of a certificate for this user in `group`.
+    pub fn request(self, group: Option<&str>) -> Result<(PrivateKey, String), Error> {
+        let (key, mut params) = (PrivateKey::generate_ecdsa()?, CertificateParams::default());
+        params.distinguished_name = subject(self.common_name(), group);
+        let request = params.serialize_request(&*key.key_pair()?);
+        let request = pem::encode(
+            "CERTIFICATE REQUEST",
+            request.map_err(generation_error)?.der(),
+        );
+        Ok((key, request.to_string()))
     }
 }
 

@@ -22,8 +22,8 @@ pub enum Error {
     #[error("{0}")]
     Field(KubeconfigError),
     /// The CA is not PEM.
-    #[error("the certificate authority is invalid: {0}")]
-    Authority(pem::Error),
+    #[error("the certificate authority is not valid PEM")]
+    Authority,
     /// The proxy is invalid.
     #[error(transparent)]
     Proxy(#[from] InvalidProxy),
@@ -66,7 +66,8 @@ pub fn resolve(kubeconfig: &Kubeconfig, context: Option<&str>) -> Result<Config,
     let loaded = ExecAuthCluster::try_from(cluster).map_err(Error::Field)?;
     if let Some(bundle) = &loaded.certificate_authority_data {
         let roots = CertificateDer::pem_slice_iter(bundle).map(|root| Ok(root?.to_vec()));
-        config.root_cert = Some(roots.collect::<Result<_, _>>().map_err(Error::Authority)?);
+        let roots: Result<_, pem::Error> = roots.collect();
+        config.root_cert = Some(roots.map_err(|_| Error::Authority)?);
     }
     if let Some(plugin) = &mut user.exec {
         plugin.cluster = plugin.provide_cluster_info.then_some(loaded);
@@ -87,9 +88,18 @@ pub fn resolve(kubeconfig: &Kubeconfig, context: Option<&str>) -> Result<Config,
 /// If the kubeconfig is invalid or uses a forbidden field.
 #[allow(clippy::unused_async, reason = "released as async")]
 pub async fn config(text: &str) -> Result<Config, String> {
-    let kubeconfig = Kubeconfig::from_yaml(text).map_err(|error| error.to_string())?;
+    let kubeconfig = Kubeconfig::from_yaml(text).map_err(|error| describe(&error))?;
     validate(&kubeconfig)?;
     resolve(&kubeconfig, None).map_err(|error| error.to_string())
+}
+
+/// Describes why a kubeconfig cannot be read. The parser's own message quotes lines with credentials.
+pub fn describe(error: &KubeconfigError) -> String {
+    let KubeconfigError::Parse(error) = error else {
+        return error.to_string();
+    };
+    let line = error.location().map(|at| format!(" at line {}", at.line()));
+    format!("the kubeconfig is invalid{}", line.unwrap_or_default())
 }
 
 fn validate(kubeconfig: &Kubeconfig) -> Result<(), String> {
@@ -149,6 +159,18 @@ mod tests {
              users:\n- name: u\n  user: {{ {user} }}\n"
         );
         Kubeconfig::from_yaml(&text).unwrap()
+    }
+
+    #[tokio::test]
+    async fn errors_quote_no_credential() {
+        for user in ["\n    token: hunter2\n      a: b", " hunter2"] {
+            let error = config(&format!("users:\n- name: u\n  user:{user}\n")).await;
+            let error = error.unwrap_err();
+            assert!(
+                error.contains("line ") && !error.contains("hunter2"),
+                "{error}"
+            );
+        }
     }
 
     #[test]

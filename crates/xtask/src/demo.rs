@@ -1,6 +1,7 @@
 //! `cargo xtask demo`: creates a guest cluster on this machine.
 
 use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::Duration;
@@ -291,7 +292,11 @@ async fn show(infra: &Infra) -> Result<()> {
         "-o",
         "go-template={{.data.value | base64decode}}",
     ]))?;
-    std::fs::write(&kubeconfig, secret)
+    std::fs::File::create(&kubeconfig)
+        .and_then(|mut file| {
+            file.set_permissions(PermissionsExt::from_mode(0o600))?;
+            file.write_all(secret.as_ref())
+        })
         .with_context(|| format!("write {}", kubeconfig.display()))?;
     println!("\n$ kubectl get guestcluster");
     process::run(

@@ -198,7 +198,11 @@ fn parse(text: &str) -> Result<serde_json::Map<String, Value>, Error> {
     match serde_saphyr::from_str_with_options(text, options) {
         Ok(Value::Object(config)) => Ok(config),
         Ok(_) => Err(Error::NoCloudConfig("found a list or scalar".to_owned())),
-        Err(error) => Err(Error::NoCloudConfig(error.to_string())),
+        // The parser's message quotes lines, which may hold a CA key or a join token.
+        Err(error) => {
+            let line = error.location().map_or(1, |at| at.line());
+            Err(Error::NoCloudConfig(format!("invalid YAML at line {line}")))
+        }
     }
 }
 
@@ -321,5 +325,10 @@ mod tests {
         assert_eq!(with_user(&[0xff], "key"), Err(Error::NoText));
         let broken = with_user(b"#cloud-config\n- a\n", "key").unwrap_err();
         assert!(matches!(broken, Error::NoCloudConfig(_)), "{broken}");
+        let broken = with_user(b"#cloud-config\ntoken: hunter2\n  a: b\n", "key").unwrap_err();
+        assert!(
+            broken.to_string().ends_with(": invalid YAML at line 3"),
+            "{broken}"
+        );
     }
 }

@@ -41,7 +41,8 @@ impl Source {
                     token.ok_or_else(|| std::io::Error::other("it is empty"))
                 });
                 Ok(Credential {
-                    token: Some(text.with_context(|| format!("cannot read the tokenFile {file}"))?),
+                    // The path may be a token in the wrong field.
+                    token: Some(text.context("cannot read the kubeconfig's tokenFile")?),
                     ..Credential::default()
                 })
             }

@@ -3,10 +3,12 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, anyhow};
 use kube::config::Kubeconfig;
 use serde_json::{Map, Value};
 use serde_saphyr::DuplicateKeyPolicy;
+
+use crate::yaml;
 
 /// The first file with a name or a current context wins.
 pub(super) async fn merge(files: &[PathBuf], must_exist: bool) -> Result<Kubeconfig> {
@@ -29,12 +31,19 @@ fn add(mut all: Kubeconfig, file: &Path, bytes: &[u8]) -> Result<Kubeconfig> {
     let (text, ..) = encoding_rs::UTF_8.decode(bytes);
     let options = serde_saphyr::options! { duplicate_keys: DuplicateKeyPolicy::LastWins };
     let documents: Vec<Map<String, Value>> =
-        serde_saphyr::from_multiple_with_options(&text, options)?;
+        serde_saphyr::from_multiple_with_options(&text, options.clone())
+            .map_err(|error| yaml::invalid(&error))?;
+    // serde_json's message quotes the value and has no line, so the text is read again.
+    let locate = |_| {
+        let typed = serde_saphyr::from_multiple_with_options::<Kubeconfig>(&text, options.clone());
+        let located = typed.err().map(|error| yaml::invalid(&error));
+        located.unwrap_or_else(|| anyhow!("a field is empty or has the wrong type"))
+    };
     for mut document in documents {
         document.remove("kind");
         document.remove("apiVersion");
         normalize(&mut document, directory);
-        all = all.merge(serde_json::from_value(document.into())?)?;
+        all = all.merge(serde_json::from_value(document.into()).map_err(locate)?)?;
     }
     Ok(all)
 }

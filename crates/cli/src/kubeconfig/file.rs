@@ -69,13 +69,9 @@ fn update(file: &Path, access: &Access, others: &[Value]) -> Result<String> {
         );
         #[cfg(unix)]
         fchown(&new, Some(old.uid()), Some(old.gid())).context("cannot keep its owner")?;
-        new.as_file().set_permissions(old.permissions())?;
-        #[cfg(unix)]
-        if old.mode() & 0o044 != 0 {
-            eprintln!(
-                "warning: other users can read {}: restrict it with chmod 600",
-                file.display()
-            );
+        // A temporary file has mode 600.
+        if !access.has_key() {
+            new.as_file().set_permissions(old.permissions())?;
         }
     }
     new.write_all(text.source.as_bytes())?;

@@ -44,6 +44,11 @@ impl Access {
         })
     }
 
+    /// Returns whether the user's entry has a private key.
+    pub fn has_key(&self) -> bool {
+        self.user.get("client-key-data").is_some()
+    }
+
     /// Returns a complete kubeconfig.
     pub fn document(&self) -> Value {
         let name = &self.name;

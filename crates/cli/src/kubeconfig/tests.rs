@@ -1,7 +1,7 @@
 //! Merging loses nothing.
 
 use std::fs;
-use std::os::unix::fs::{MetadataExt, symlink};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 
 use serde_json::json;
 
@@ -112,6 +112,20 @@ fn copies_no_exec_plugin() {
     let access = Access::parse(&document.to_string(), "a".into(), "1".into()).unwrap();
     assert_eq!(access.user["client-key-data"], "key1");
     assert!(access.user.get("exec").is_none());
+}
+
+#[test]
+fn a_file_that_receives_a_key_becomes_private() {
+    let mut keyless = access("2", 1);
+    keyless.user = json!({ "exec": { "command": "login" } });
+    for (access, mode) in [(access("1", 1), 0o600), (keyless, 0o644)] {
+        let directory = tempfile::tempdir().unwrap();
+        let files = [directory.path().join("config")];
+        fs::write(&files[0], USERS_FILE).unwrap();
+        fs::set_permissions(&files[0], fs::Permissions::from_mode(0o644)).unwrap();
+        file::merge(&files, &access).unwrap();
+        assert_eq!(files[0].metadata().unwrap().mode() & 0o777, mode);
+    }
 }
 
 #[test]

@@ -2,11 +2,11 @@
 //!
 //! An edit is accepted only if the result parses to exactly the intended document.
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, ensure};
 use regex::Regex;
 use serde_json::{Value, json};
 
-use crate::output;
+use crate::{output, yaml};
 
 /// A kubeconfig and its parsed form.
 pub struct Text {
@@ -22,17 +22,8 @@ pub fn entries<'a>(parent: &'a Value, kind: &str) -> impl Iterator<Item = &'a Va
 impl Text {
     pub fn parse(source: String) -> Result<Self> {
         let text = source.trim_start_matches('\u{feff}');
-        let parsed = serde_json::from_str::<Value>(text).or_else(|_| {
-            // The parser's message would quote lines with credentials.
-            serde_saphyr::from_str(text).map_err(|error| {
-                let line = error.location().map(|at| format!(" (line {})", at.line()));
-                anyhow!(
-                    "not a single valid YAML or JSON document{}",
-                    line.unwrap_or_default()
-                )
-            })
-        });
-        let value = parsed?;
+        let value = serde_json::from_str::<Value>(text)
+            .or_else(|_| serde_saphyr::from_str(text).map_err(|error| yaml::invalid(&error)))?;
         let is_config = value["kind"] == "Config"
             || value.get("clusters").is_some()
             || value.get("contexts").is_some()

@@ -33,6 +33,13 @@ impl Tls {
         let chain = load(data.as_deref(), file).map_err(KubeconfigError::LoadClientCertificate)?;
         let (data, file) = (user.client_key_data.take(), user.client_key.take());
         let key = load(data.as_ref().map(ExposeSecret::expose_secret), file)
+            .map_err(|error| match error {
+                // The path may be a key in the wrong field.
+                LoadDataError::ReadFile(cause, _) => {
+                    LoadDataError::ReadFile(cause, "<client-key>".into())
+                }
+                other => other,
+            })
             .map_err(KubeconfigError::LoadClientKey)?;
         // A machine may have no CA bundle, so none is loaded unless a certificate is verified.
         let is_plain = |url: &http::Uri| url.scheme_str() != Some("https");
@@ -80,7 +87,8 @@ fn load(data: Option<&str>, file: Option<String>) -> Result<Option<Vec<u8>>, Loa
 
 fn identity(tls: &ClientConfig, chain: &[u8], key: &[u8]) -> Result<CertifiedKey, RustlsTlsError> {
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(chain).collect();
-    let chain = chain.map_err(RustlsTlsError::InvalidIdentityPem)?;
+    // The error can quote a line of the file, which may also hold the key.
+    let chain = chain.unwrap_or_default();
     if chain.is_empty() {
         return Err(RustlsTlsError::MissingCertificate);
     }

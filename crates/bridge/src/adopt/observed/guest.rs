@@ -58,7 +58,10 @@ impl Guest {
             .and_then(|map| map.data.as_ref()?.get("ClusterConfiguration"))
             .map(|text| serde_saphyr::from_str(text))
             .transpose()
-            .map_err(|error| format!("cannot parse kube-system/kubeadm-config: {error}"))?;
+            .map_err(|error| {
+                let line = error.location().map_or(1, |at| at.line());
+                format!("cannot parse kube-system/kubeadm-config: invalid YAML at line {line}")
+            })?;
         let name = |node: &Node| node.metadata.name.clone().unwrap_or_default();
         Ok(Self {
             server,

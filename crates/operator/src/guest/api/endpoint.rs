@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use guestcluster_api::labels;
+use guestcluster_shell::kubeconfig::describe;
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -157,7 +158,7 @@ fn restart_patch(has_annotations: bool, key: &str, value: &str) -> Value {
 
 pub(super) fn parse(text: &str) -> Result<Kubeconfig, Error> {
     Kubeconfig::from_yaml(text)
-        .map_err(|error| Error::Malformed(format!("kubeconfig in the guest: {error}")))
+        .map_err(|error| Error::Malformed(format!("in the guest, {}", describe(&error))))
 }
 
 fn server_of(config: &Kubeconfig) -> Option<String> {
