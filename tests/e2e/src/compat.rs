@@ -5,6 +5,7 @@ pub(crate) mod baked;
 mod edits;
 pub(crate) mod hibernated;
 pub mod release;
+pub(crate) mod revisions;
 pub(crate) mod windows;
 
 use std::collections::BTreeMap;

@@ -49,6 +49,9 @@ pub fn all() -> Vec<Group> {
         Group::new("compat-windows", crate::compat::windows::scenarios)
             .installs_operator()
             .prepare(crate::compat::windows::prepare),
+        Group::new("compat-revisions", crate::compat::revisions::scenarios)
+            .installs_operator()
+            .prepare(crate::compat::revisions::prepare),
         Group::new("dist", crate::dist::scenarios)
             .installs_operator()
             .prepare(crate::dist::prepare),

@@ -14,7 +14,8 @@ pub(super) const SECOND: &str = "0ab9767";
 pub(super) const THIRD: &str = "e36c536";
 pub(super) const FOURTH: &str = "8f77208";
 pub(super) const FIFTH: &str = "8df3e22";
-pub(super) const ALL: [&str; 5] = [FIRST, SECOND, THIRD, FOURTH, FIFTH];
+pub(super) const SIXTH: &str = "6d4f2f69";
+pub(super) const ALL: [&str; 6] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH];
 /// Name of the package, its binary and its chart.
 const OPERATOR: &str = "guestcluster-operator";
 

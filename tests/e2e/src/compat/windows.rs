@@ -37,7 +37,12 @@ pub fn prepare(project: &Path, progress: &Progress) -> Result<()> {
 }
 
 async fn edit_waits_under_release(env: &TestEnv) -> Result<()> {
-    install_release(env, release::FIFTH, &[]).await?;
+    hold_edit(env, release::FIFTH).await
+}
+
+/// Installs a release, and creates a guest with an edit that waits.
+pub(super) async fn hold_edit(env: &TestEnv, commit: &str) -> Result<()> {
+    install_release(env, commit, &[]).await?;
     let cluster = &Cluster::new(env, NAME, NAME);
     let spec = json!({ "controlPlane": { "replicas": 1 }, "maintenance": window_in(12) });
     cluster.apply(1, &spec).await?;
@@ -48,6 +53,11 @@ async fn edit_waits_under_release(env: &TestEnv) -> Result<()> {
 }
 
 async fn edit_waits_after_upgrade(env: &TestEnv) -> Result<()> {
+    upgrade_beside(env, &[]).await
+}
+
+/// Upgrades the operator. The edit must still wait, and no VM be written, also none of the `others`.
+pub(super) async fn upgrade_beside(env: &TestEnv, others: &[&Cluster<'_>]) -> Result<()> {
     let cluster = &Cluster::new(env, NAME, NAME);
     let (before, mark) = (identities(cluster).await?, Mark::now(env)?);
     upgrade(env, &[]).await?;
@@ -56,6 +66,10 @@ async fn edit_waits_after_upgrade(env: &TestEnv) -> Result<()> {
         let edit = json!({ "controlPlane": { "drainTimeoutSeconds": seconds } });
         cluster.edit(&edit).await?;
         wait_until_deferred(cluster).await?;
+        for other in others {
+            other.edit(&edit).await?;
+            wait_until_observed(other).await?;
+        }
     }
     let mut writes = mark.requests(env)?;
     // A new machine starts with its disk.
@@ -73,7 +87,7 @@ async fn edit_waits_after_upgrade(env: &TestEnv) -> Result<()> {
     Ok(())
 }
 
-async fn open_window_applies_edit(env: &TestEnv) -> Result<()> {
+pub(super) async fn open_window_applies_edit(env: &TestEnv) -> Result<()> {
     let cluster = &Cluster::new(env, NAME, NAME);
     let before = identities(cluster).await?;
     let edit = json!({ "maintenance": window_in(0) });
@@ -121,14 +135,18 @@ fn window_in(hours: i64) -> Value {
     json!({ "windows": [{ "schedule": schedule, "durationMinutes": 180 }] })
 }
 
-/// Waits until the status of the current generation reports the closed window.
-async fn wait_until_deferred(cluster: &Cluster<'_>) -> Result<()> {
+async fn wait_until_observed(cluster: &Cluster<'_>) -> Result<()> {
     until("the status is current", READY_TIMEOUT, || async {
         let guest = cluster.get().await?;
         let observed = guest.status.and_then(|status| status.observed_generation);
         Ok((observed == guest.metadata.generation).then_some(()))
     })
-    .await?;
+    .await
+}
+
+/// Waits until the status of the current generation reports the closed window.
+async fn wait_until_deferred(cluster: &Cluster<'_>) -> Result<()> {
+    wait_until_observed(cluster).await?;
     cluster.wait_until_ready().await?;
     cluster
         .wait_for_condition("UpToDate", "False", "AwaitingWindow")
