@@ -381,4 +381,6 @@ documented! {
     EvictionDeclined,
     /// The guest's scheduler or controller manager holds no Lease, and does not work.
     LeaseNotHeld,
+    /// A node file has a path that the operator writes too. Only a warning for a file in use.
+    PathReserved,
 }

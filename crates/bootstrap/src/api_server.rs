@@ -16,7 +16,7 @@ const AUDIT_POLICY: &str = "/etc/kubernetes/pki/audit-policy.json";
 const AUDIT_WEBHOOK: &str = "/etc/kubernetes/pki/audit-webhook.json";
 const AUDIT_WEBHOOK_CA: &str = "/etc/kubernetes/pki/audit-webhook-ca.crt";
 const OIDC_CA: &str = "/etc/kubernetes/pki/oidc-ca.crt";
-const ENCRYPTION_CONFIG: &str = "/etc/kubernetes/pki/encryption-config.json";
+pub(crate) const ENCRYPTION_CONFIG: &str = "/etc/kubernetes/pki/encryption-config.json";
 const AUDIT_LOGS: &str = "/var/log/kubernetes/audit";
 
 /// Optional features of the API server.

@@ -1,7 +1,7 @@
 //! Serializes `#cloud-config` user-data.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use guestcluster_pki::SecretData;
@@ -112,25 +112,13 @@ impl<'a> CloudConfig<'a> {
         Self { modules, ..self }
     }
 
-    /// Serializes as JSON, which is valid YAML and quotes every string.
+    /// Serializes as JSON, which quotes every string.
     pub(crate) fn to_user_data(&self) -> Result<UserData, Error> {
         let json = serde_json::to_string_pretty(self)
             .map(Zeroizing::new)
             .map_err(|error| Error::Unwritable(error.to_string()))?;
-        let mut text = Zeroizing::new(String::with_capacity(json.len() + 64));
-        text.push_str("#cloud-config\n");
-        for character in json.chars() {
-            // JSON leaves these unescaped, but YAML rejects them or reads them as line breaks.
-            if matches!(
-                character,
-                '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{fffe}' | '\u{ffff}'
-            ) {
-                let _ = write!(text, "\\u{:04x}", u32::from(character));
-            } else {
-                text.push(character);
-            }
-        }
-        text.push('\n');
+        let yaml = Zeroizing::new(guestcluster_yaml::from_json(&json).into_owned());
+        let text = Zeroizing::new(["#cloud-config\n", &yaml, "\n"].concat());
         Ok(UserData(text))
     }
 }

@@ -15,7 +15,7 @@ const CONSOLE: &str = "/usr/local/lib/guestcluster/console";
 const ETCD_DISK: &str = "/usr/local/lib/guestcluster/etcd-disk";
 const RESOLV_CONF_SCRIPT: &str = "/usr/local/lib/guestcluster/resolv-conf";
 
-const RESOLV_CONF: &str = "/etc/kubernetes/resolv.conf";
+pub(crate) const RESOLV_CONF: &str = "/etc/kubernetes/resolv.conf";
 pub(crate) const KUBEADM_CONFIG: &str = "/run/kubeadm/kubeadm.yaml";
 const UNITS: &str = "/etc/systemd/system";
 pub(crate) const PKI: &str = "/etc/kubernetes/pki";
@@ -86,17 +86,14 @@ pub(crate) fn machine(config: &MachineConfig, options: &Options) -> Vec<File> {
         RESOLV_CONF_SCRIPT,
         include_str!("scripts/resolv-conf.sh"),
     ));
-    files.extend(patches::files(
-        &options.kubelet,
-        config.converged,
-        Some(RESOLV_CONF),
-    ));
-    files.extend(
+    let mut own = patches::files(&options.kubelet, config.converged, Some(RESOLV_CONF));
+    own.extend(
         options
             .api_server
             .is_only_server
             .then(patches::tolerate_slow_etcd),
     );
+    files.extend(own.iter().flat_map(|patch| patches::place(patch, options)));
     if options.kubelet.hardened {
         files.extend(crate::hardening::file_modes());
     }

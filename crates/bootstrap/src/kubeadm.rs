@@ -95,7 +95,7 @@ pub(crate) fn documents(
         .map(serde_json::to_string_pretty)
         .collect::<Result<_, _>>()
         .map_err(|error| Error::Unwritable(error.to_string()))?;
-    Ok(texts.join("\n---\n") + "\n")
+    Ok(guestcluster_yaml::from_json(&texts.join("\n---\n")).into_owned() + "\n")
 }
 
 /// Renders the ClusterConfiguration that joining machines read from `kubeadm-config`.

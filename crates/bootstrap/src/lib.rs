@@ -29,6 +29,7 @@ mod networks;
 mod options;
 mod patches;
 mod reservation;
+mod reserved_paths;
 mod restore;
 mod rotation;
 mod turn;
@@ -50,8 +51,11 @@ pub use kubeadm::{
 };
 pub use networks::{interface_name, network_data_entry};
 pub use options::{MAX_OPTIONS_BYTES, NodeFile, Options, PROXY_ENV, SSH_USER};
-pub use patches::{DIRECTORY as PATCHES, KubeletOptions};
+pub use patches::{
+    DIRECTORY as PATCHES, KubeletOptions, patch_file, patch_paths, second_patch_path,
+};
 pub use reservation::{Amount, Reservation, Size};
+pub use reserved_paths::MOUNTS_PATCH;
 pub use restore::{ETCDUTL_SERVED_FOR, SNAPSHOT_SERVER_NAME, sending_database};
 pub use rotation::OtherGeneration;
 pub use turn::join_token;
@@ -97,7 +101,7 @@ pub fn render_with(
     write_files.extend(files::secret(config, options, secrets)?);
     write_files.extend(turn::files(config, options, secrets));
     if let Some(other) = &options.other_generation {
-        other.add_to(&mut write_files);
+        other.add_to(&mut write_files, options);
     }
     let subcommand = match config.role {
         Role::Init { .. } => "init",

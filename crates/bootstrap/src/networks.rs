@@ -8,6 +8,7 @@ use crate::restore::KUBEADM_STEP;
 use crate::{MachineConfig, Options};
 
 const WAIT_SCRIPT: &str = "/usr/local/lib/guestcluster/wait-for-nics";
+pub(crate) const KEEPALIVED_CONFIG: &str = "/etc/keepalived/keepalived.conf";
 const CHECK_SCRIPT: &str = "/usr/local/lib/guestcluster/vip-check";
 
 /// The package's own unit may have been started already, with another configuration.
@@ -82,7 +83,7 @@ pub(crate) fn add_steps(
             include_str!("scripts/vip-check.sh"),
         ));
         files.push(File::public(
-            "/etc/keepalived/keepalived.conf",
+            KEEPALIVED_CONFIG,
             &keepalived_config(vip, &config.name),
         ));
     }

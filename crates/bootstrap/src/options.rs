@@ -130,7 +130,7 @@ impl Options {
         files
     }
 
-    /// The user's files come last, so that they can replace a generated one.
+    /// The user's files come last. Only a stored guest can have one at a [reserved](Self::reserves) path.
     pub(crate) fn write_files(&self) -> Vec<File> {
         let mut files = self.containerd_files();
         files.extend(self.api_server.files());

@@ -4,10 +4,14 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::{Amount, Reservation, Size, cloud_config::File};
+use crate::reserved_paths::normalize;
+use crate::{Amount, NodeFile, Options, Reservation, Size, cloud_config::File};
 
 /// kubeadm's patch directory.
 pub const DIRECTORY: &str = "/etc/kubernetes/patches";
+
+/// kubeadm applies patches in the order of their names, and `#` sorts before `+`.
+pub(crate) const SUFFIX: &str = "#guestcluster";
 
 /// The kubelet's default thresholds. Setting any threshold disables those that are not listed.
 const DEFAULT_EVICTION: [(&str, &str); 5] = [
@@ -72,6 +76,41 @@ impl KubeletOptions {
         }
         patch
     }
+}
+
+/// Returns the path of one of our patches if the user has its usual one. kubeadm applies it first.
+pub fn second_patch_path(path: &str) -> String {
+    path.replacen('+', &format!("{SUFFIX}+"), 1)
+}
+
+/// Returns where to write one of our patches, so that it applies beside the user's `files` and
+/// `commands`. A command that names the patch may overwrite it or edit it, so it gets both paths.
+pub fn patch_paths<'a>(
+    path: &str,
+    mut files: impl Iterator<Item = &'a str>,
+    commands: &[String],
+) -> Vec<String> {
+    let name = path.rsplit('/').next().unwrap_or(path);
+    if files.any(|file| normalize(file) == path) {
+        vec![second_patch_path(path)]
+    } else if commands.iter().any(|command| command.contains(name)) {
+        vec![second_patch_path(path), path.to_owned()]
+    } else {
+        vec![path.to_owned()]
+    }
+}
+
+pub(crate) fn place(patch: &File, options: &Options) -> Vec<File> {
+    let files = options.files.iter().map(|file| &*file.path);
+    let paths = patch_paths(&patch.path, files, &options.pre_kubeadm_commands);
+    let copy = |path: &String| File::public(path, &patch.content);
+    paths.iter().map(copy).collect()
+}
+
+/// Returns the file of a patch. kubeadm parses it as YAML, whatever its extension.
+pub fn patch_file(name: &str, patch: &Value) -> NodeFile {
+    let text = guestcluster_yaml::from_json(&patch.to_string()).into_owned();
+    NodeFile::new(&format!("{DIRECTORY}/{name}"), "0644", text)
 }
 
 /// Returns a machine's patches. `converged` is its size if it runs control plane and workloads.

@@ -5,8 +5,8 @@ use serde_json::json;
 
 use crate::cloud_config::File;
 use crate::files::PKI;
-use crate::patches;
 use crate::restore::KUBEADM_STEP;
+use crate::{Options, patches};
 
 const SCRIPT: &str = "/usr/local/lib/guestcluster/cross-sign";
 
@@ -101,7 +101,7 @@ impl OtherGeneration {
     }
 
     /// Adapts the files of a control-plane machine.
-    pub(crate) fn add_to(&self, files: &mut Vec<File>) {
+    pub(crate) fn add_to(&self, files: &mut Vec<File>, options: &Options) {
         for file in files.iter_mut() {
             // kubeadm signs with the first certificate of a file.
             if let Some((_, pem)) = self
@@ -143,7 +143,10 @@ impl OtherGeneration {
                 json!([{ "op": "add", "path": "/spec/containers/0/command/-", "value": flag }]);
             files.push(File::public(&path, self.signer.pem()));
             let path = format!("{}/kube-controller-manager+json.json", patches::DIRECTORY);
-            files.push(File::public(&path, &patch.to_string()));
+            files.extend(patches::place(
+                &File::public(&path, &patch.to_string()),
+                options,
+            ));
         }
     }
 }

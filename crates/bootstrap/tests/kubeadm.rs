@@ -19,6 +19,7 @@ use std::{
     process::Command,
 };
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use guest::{Guest, machine};
 use guestcluster_bootstrap::{
     Binding, MachineConfig, NodeFile, Options, Role, Version, render, render_with, scrubbed,
@@ -230,11 +231,15 @@ fn assert_kubeadm_signs(kubeadm: &Path, user_data: &str) {
 }
 
 /// Returns the static Pods by component, and the kubelet configuration as `config`.
-fn dry_run_init(kubeadm: &Path, mut machine: MachineConfig) -> BTreeMap<String, Value> {
+fn dry_run_init(
+    kubeadm: &Path,
+    mut machine: MachineConfig,
+    options: &Options,
+) -> BTreeMap<String, Value> {
     let guest = Guest::fixed();
     machine.cluster.version = version(kubeadm);
-    let user_data = render(&machine, &guest.secrets(&machine)).unwrap();
-    let root = temp_dir("written");
+    let user_data = render_with(&machine, options, &guest.secrets(&machine)).unwrap();
+    let root = temp_dir(&format!("written-{}", options.files.len()));
     let [patches, output] = ["patches", "output"].map(|name| root.join(name));
     for dir in [&patches, &output] {
         fs::create_dir_all(dir).unwrap();
@@ -246,7 +251,9 @@ fn dry_run_init(kubeadm: &Path, mut machine: MachineConfig) -> BTreeMap<String, 
         let path = Path::new(file["path"].as_str().unwrap());
         if path.starts_with(PATCHES) {
             let copy = patches.join(path.file_name().unwrap());
-            fs::write(copy, file["content"].as_str().unwrap()).unwrap();
+            let text = file["content"].as_str().unwrap();
+            let decoded = (file["encoding"] == "b64").then(|| STANDARD.decode(text).unwrap());
+            fs::write(copy, decoded.as_deref().unwrap_or(text.as_bytes())).unwrap();
         }
     }
     let config = root.join("kubeadm.yaml");
@@ -278,6 +285,54 @@ fn dry_run_init(kubeadm: &Path, mut machine: MachineConfig) -> BTreeMap<String, 
         .collect()
 }
 
+#[test]
+#[ignore = "needs tools"]
+fn patches_with_the_names_of_ours_apply_after_them() {
+    const ODD: &str = "a \u{2028} 😀";
+    let patch = |name: &str, patch: Value| guestcluster_bootstrap::patch_file(name, &patch);
+    let kubelet = json!({ "containerLogMaxFiles": 3, "podPidsLimit": 99 });
+    let annotation = json!({ "metadata": { "annotations": { "own": ODD } } });
+    let mut options = Options {
+        files: vec![
+            patch("kubeletconfiguration+strategic.json", kubelet),
+            patch("./etcd+strategic.json", annotation),
+        ],
+        ..Options::default()
+    };
+    (options.kubelet.max_pods, options.kubelet.hardened) = (Some(64), true);
+    options.api_server.oidc_args = [("oidc-client-id".to_owned(), ODD.to_owned())].into();
+    let role = Role::Init {
+        etcd_disk: false,
+        components: guest::components(),
+    };
+    let written = dry_run_init(
+        &binary("GUESTCLUSTER_KUBEADM"),
+        guest::converged(role),
+        &options,
+    );
+    let fields = [
+        "maxPods",
+        "seccompDefault",
+        "containerLogMaxFiles",
+        "podPidsLimit",
+    ];
+    assert_eq!(
+        json!(fields.map(|field| &written["config"][field])),
+        json!([64, true, 3, 99])
+    );
+    assert_eq!(written["etcd"]["metadata"]["annotations"]["own"], ODD);
+    let container = |name: &str| &written[name]["spec"]["containers"][0];
+    assert_ne!(
+        container("etcd")["resources"]["requests"]["memory"],
+        "100Mi"
+    );
+    let flags = container("kube-apiserver")["command"].as_array().unwrap();
+    assert!(
+        flags.contains(&json!(format!("--oidc-client-id={ODD}"))),
+        "{flags:?}"
+    );
+}
+
 /// The kubelet never evicts node-critical Pods, but kubeadm's default requests are close to zero.
 #[test]
 #[ignore = "needs tools"]
@@ -287,8 +342,12 @@ fn a8_static_pods_are_critical_and_request_reservation() {
         etcd_disk: false,
         components: guest::components(),
     };
-    let dedicated = dry_run_init(&kubeadm, machine(Binding::Bridge, role()));
-    let converged = dry_run_init(&kubeadm, guest::converged(role()));
+    let dedicated = dry_run_init(
+        &kubeadm,
+        machine(Binding::Bridge, role()),
+        &Options::default(),
+    );
+    let converged = dry_run_init(&kubeadm, guest::converged(role()), &Options::default());
     let requests = |manifests: &BTreeMap<String, Value>| {
         COMPONENTS.map(|component| {
             let spec = &manifests[component]["spec"];

@@ -10,8 +10,8 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use guest::{Guest, file, machine};
-use guestcluster_bootstrap::render_with;
 use guestcluster_bootstrap::{Binding, Components, Options, OtherGeneration, PATCHES, Role};
+use guestcluster_bootstrap::{NodeFile, render_with, second_patch_path};
 use guestcluster_pki::{CertificateAuthority, ClientProfile, SubjectAltName, Validity};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair};
 use rustls::RootCertStore;
@@ -227,5 +227,75 @@ fn every_hardened_kubelet_is_confined() {
         let unit = file(&user_data, unit).unwrap();
         let script = file(&user_data, unit.split_whitespace().next_back().unwrap());
         assert!(script.unwrap().contains("chmod go="));
+    }
+}
+
+/// Returns the files of a machine that uses every feature, by path.
+fn all_files(options: &mut Options) -> Vec<(String, Value)> {
+    let [own, other] = [(); 2].map(|()| generation(BasicConstraints::Unconstrained));
+    options.other_generation = OtherGeneration::between(&own.pki, &other.pki, true, NOW).ok();
+    options.registry_mirrors = [("docker.io".to_owned(), vec!["https://a".to_owned()])].into();
+    options.proxy = [("HTTP_PROXY".to_owned(), "http://a".to_owned())].into();
+    options.secondary_networks = vec!["vlan".to_owned()];
+    options.vip =
+        serde_json::from_value(json!({ "network": "vlan", "address": "192.0.2.9" })).unwrap();
+    options.snapshot_server = "192.0.2.1:8443".parse().ok();
+    let server = &mut options.api_server;
+    (
+        server.hardened,
+        server.is_only_server,
+        options.kubelet.hardened,
+    ) = (true, true, true);
+    let config = guest::converged(Role::Init {
+        etcd_disk: true,
+        components: Components::default(),
+    });
+    let user_data = render_with(&config, options, &own.secrets(&config)).unwrap();
+    let files = guest::parse(user_data.expose())["write_files"].take();
+    let entry = |file: &Value| {
+        (
+            file["path"].as_str().unwrap().to_owned(),
+            file["content"].clone(),
+        )
+    };
+    files.as_array().unwrap().iter().map(entry).collect()
+}
+
+#[test]
+fn each_of_our_files_is_reserved_or_makes_way() {
+    let mut options = Options::default();
+    let mut patches = all_files(&mut options);
+    patches.retain(|(path, _)| !options.reserves(path));
+    assert_eq!(patches.len(), 5, "{patches:?}");
+    for (path, content) in patches {
+        let ours = (second_patch_path(&path), content.clone());
+        assert!(path.starts_with(PATCHES) && ours.0 < path, "{path}");
+
+        options.files = vec![NodeFile::new(&path, "0644", "{}")];
+        let mut files = all_files(&mut options);
+        assert!(files.contains(&ours), "{path}");
+        files.retain(|(other, _)| *other == path);
+        assert_eq!(files, [(path.clone(), json!(STANDARD.encode("{}")))]);
+
+        let mut scripted = Options {
+            pre_kubeadm_commands: vec![format!("echo {{}} >{path}")],
+            ..Options::default()
+        };
+        let files = all_files(&mut scripted);
+        assert!(files.contains(&ours) && files.contains(&(path, content)));
+    }
+}
+
+#[test]
+fn a_path_is_reserved_in_any_spelling_but_only_with_its_setting() {
+    let (plain, mut all) = (Options::default(), Options::default());
+    all_files(&mut all);
+    assert!(plain.reserves("/etc/kubernetes/./patches/../pki/ca.key"));
+    for path in [
+        "/etc/containerd/certs.d/docker.io/hosts.toml",
+        "/etc/keepalived/keepalived.conf",
+        "/etc/kubernetes/pki/audit-policy.json",
+    ] {
+        assert!(all.reserves(path) && !plain.reserves(path), "{path}");
     }
 }

@@ -117,7 +117,7 @@ pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<(
     if options.guest_cluster {
         let cluster = adoption.guest_cluster.as_ref();
         let cluster = cluster.ok_or_else(|| anyhow!("{}", adoption.verdict.refusals()))?;
-        print!("{}", serde_saphyr::to_string(cluster)?);
+        print!("{}", guestcluster_yaml::to_string(cluster)?);
         for setting in &adoption.unread {
             eprintln!("# not converted: {setting}");
         }
@@ -174,7 +174,7 @@ fn render(
             None => format!("{}\n", text::state(observed)),
         },
         Output::Json => format!("{:#}\n", document(observed, adoption)),
-        Output::Yaml => serde_saphyr::to_string(&document(observed, adoption))?,
+        Output::Yaml => guestcluster_yaml::to_string(&document(observed, adoption))?,
     })
 }
 

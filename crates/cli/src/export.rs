@@ -221,7 +221,7 @@ fn render(exports: &[Export], output: Output) -> anyhow::Result<String> {
     let mut text = String::new();
     for object in &objects {
         text.push_str("---\n");
-        text.push_str(&serde_saphyr::to_string(object)?);
+        text.push_str(&guestcluster_yaml::to_string(object)?);
     }
     Ok(text)
 }

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::labels::Role;
-use guestcluster_api::spec::{KeyRef, Topology};
+use guestcluster_api::spec::{self, KeyRef, Topology};
 use guestcluster_bootstrap::{
-    NodeFile, Options, PATCHES, PROXY_ENV, PlainFile, SSH_USER, Size, converged_files, kernel_files,
+    NodeFile, Options, PATCHES, PROXY_ENV, PlainFile, SSH_USER, Size, converged_files,
+    kernel_files, patch_paths,
 };
 use guestcluster_planner::desired::Pool;
 use guestcluster_planner::{Desired, render};
@@ -82,11 +83,12 @@ impl Node {
             secrets: BTreeMap::new(),
             files: BTreeMap::new(),
         };
+        let own_files = pool.node.merged().files;
         let own_secret = |key: String| KeyRef {
             name: format!("{}-files", pool_name(desired, pool)),
             key,
         };
-        for file in node.inline_files(converged) {
+        for file in node.inline_files(converged, &own_files) {
             if let Some(entry) = encode(&file.content) {
                 node.add(&file, entry);
             } else {
@@ -110,7 +112,7 @@ impl Node {
                 description,
             );
         }
-        for file in &pool.node.merged().files {
+        for file in &own_files {
             let target = render::node_file(file, Vec::new());
             if let Some(source) = &file.secret_key_ref {
                 node.add_from_secret(&target, source, "a copy from the guest's Secret");
@@ -175,16 +177,19 @@ impl Node {
     }
 
     /// A later file replaces an earlier one with the same path.
-    fn inline_files(&self, converged: Option<Size>) -> Vec<NodeFile> {
+    fn inline_files(&self, converged: Option<Size>, own: &[spec::NodeFile]) -> Vec<NodeFile> {
         let public = |path: &str, content: &str| NodeFile::new(path, "0644", content);
-        let base = base_files(converged);
-        let mut files: Vec<_> = base
-            .iter()
-            .map(|file| public(&file.path, &file.content))
-            .collect();
+        let mut base = base_files(converged);
         let patch = self.options.kubelet.patch();
         if patch != json!({}) {
-            files.push(public(&kubelet_patch_path(), &format!("{patch:#}\n")));
+            let (path, content) = (kubelet_patch_path(), format!("{patch:#}\n"));
+            base.push(PlainFile { path, content });
+        }
+        let mut files = Vec::new();
+        for PlainFile { path, content } in base {
+            let taken = own.iter().map(|file| &*file.path);
+            let paths = patch_paths(&path, taken, &self.options.pre_kubeadm_commands);
+            files.extend(paths.iter().map(|path| public(path, &content)));
         }
         for (index, pem) in self.options.trusted_cas.iter().enumerate() {
             files.push(public(&format!("{TRUSTED_CA}{index:02}.crt"), pem));

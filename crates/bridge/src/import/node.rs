@@ -33,11 +33,11 @@ pub(super) fn read(config: &Value, runs_workloads: Option<&Machine>) -> NodeConf
     });
     let mut files = files(config);
     for base in base_files(size) {
-        take(&mut files, &base.path, |content| {
+        take_generated(&mut files, &base.path, |content| {
             (content == base.content).then_some(())
         });
     }
-    let kubelet = take(&mut files, &kubelet_patch_path(), |patch| {
+    let kubelet = take_generated(&mut files, &kubelet_patch_path(), |patch| {
         kubelet(patch, size)
     });
     let [pre_kubeadm_commands, post_kubeadm_commands] =
@@ -109,6 +109,21 @@ fn file(entry: &Value) -> Option<NodeFile> {
     let mode = entry["permissions"].as_str().unwrap_or("0644");
     file.permissions = (mode != default_mode).then(|| mode.to_owned());
     Some(file)
+}
+
+/// Like [`take`], for a file that an export moves or copies if the user's own has its path.
+fn take_generated<T>(
+    files: &mut Vec<NodeFile>,
+    path: &str,
+    read: impl Fn(&str) -> Option<T>,
+) -> Option<T> {
+    let second = guestcluster_bootstrap::second_patch_path(path);
+    let Some((setting, ours)) = take(files, &second, |text| Some((read(text)?, text.to_owned())))
+    else {
+        return take(files, path, read);
+    };
+    take(files, path, |text| (text == ours).then_some(()));
+    Some(setting)
 }
 
 /// Removes an inline file if `read` can express it as a setting.

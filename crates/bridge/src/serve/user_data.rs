@@ -187,7 +187,7 @@ fn edit_cloud_config(
         .lines()
         .take_while(|line| line.starts_with('#'))
         .collect();
-    let body = serde_saphyr::to_string(&config)
+    let body = guestcluster_yaml::to_string(&config)
         .map_err(|error| Error::NoCloudConfig(error.to_string()))?;
     Ok(format!("{}\n{body}", head.join("\n")).into_bytes())
 }

@@ -207,3 +207,19 @@ fn pools_of_a_converged_guest_are_ordinary_workers() {
     });
     assert_eq!(converged, dedicated);
 }
+
+#[test]
+fn a_patch_with_the_name_of_ours_is_exported_beside_it() {
+    let path = "/etc/kubernetes/patches/kubeletconfiguration+strategic.json";
+    let content = "{\"containerLogMaxFiles\": 3}\n";
+    let mut spec = full();
+    spec["controlPlane"]["node"] =
+        json!({ "files": [{ "path": path, "content": content }], "kubelet": { "maxPods": 64 } });
+    let mut export = export(&spec);
+    assert_eq!(file(&mut export, path)["content"], content);
+    let ours = file(&mut export, &path.replace('+', "#guestcluster+"));
+    assert!(ours["content"].to_string().contains("maxPods"), "{ours}");
+    let read = read_back(&export);
+    let node = read.node.merged(&read.control_plane.node);
+    assert_eq!(node, cluster(&spec).spec.control_plane.node);
+}

@@ -1,5 +1,6 @@
 //! Checks that the infrastructure cluster can run the spec, before anything is created.
 
+mod node_files;
 mod root_disks;
 mod site;
 
@@ -47,6 +48,7 @@ pub(crate) fn candidate_error(
     let candidate = desired.candidate()?;
     version_skew(desired, observed, status)
         .or_else(|| storage_classes(candidate, observed))
+        .or_else(|| node_files::in_edit(desired, candidate))
         .or_else(|| {
             image_namespace(
                 candidate,
@@ -66,6 +68,7 @@ pub(super) fn error_in_force(
         .or_else(|| skew_of(&desired.version, observed, status))
         .or_else(|| cidr_overlap(desired, observed))
         .or_else(|| overlay_port(desired))
+        .or_else(|| node_files::in_new_guest(desired, observed, status))
         .or_else(|| site::endpoint_on_host_port(desired, observed))
         .or_else(|| storage_classes(desired, observed))
         .or_else(|| image_namespace(desired, observed.infra.image_namespace_shared))
@@ -75,6 +78,7 @@ pub(super) fn error_in_force(
 pub(crate) fn preflight_warning(desired: &Desired, observed: &Observed) -> Option<PreflightIssue> {
     invalid_window(desired)
         .or_else(|| older_image(desired, observed))
+        .or_else(|| node_files::in_use(desired))
         .or_else(|| root_disks::missing_gate(desired, observed))
         .or_else(|| root_disks::not_expanded(desired, observed))
         .or_else(|| site::altered_machine(desired, observed))

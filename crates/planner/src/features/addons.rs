@@ -13,6 +13,7 @@ pub(crate) mod sync;
 
 use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::labels::Role;
+use guestcluster_api::spec::Cni;
 use guestcluster_api::status::{AddonPhase, AddonStatus};
 use serde_json::{Value, json};
 
@@ -21,7 +22,7 @@ use crate::facts::machines::MachineView;
 use crate::lifecycle::{Flow, PlanBuilder};
 use crate::manifests::csi::guest;
 use crate::manifests::security;
-use crate::manifests::{autoscaler, mtu};
+use crate::manifests::{autoscaler, flannel, mtu};
 use crate::model::addons::{Addon, Request, Source, Variables};
 use crate::model::desired::Desired;
 use crate::model::digest::digest;
@@ -133,7 +134,21 @@ fn request(context: &Context<'_>) -> Option<Request> {
         addons,
         variables,
         epoch: epoch(context),
+        flannel: flannel_objects(desired, (host, *port)),
     })
+}
+
+/// Drift repair and an add-on would revert each other's fields. They can share the Namespace.
+fn flannel_objects(desired: &Desired, endpoint: (&str, u16)) -> Vec<[String; 3]> {
+    let kinds = flannel::KINDS.into_iter();
+    let kinds = kinds.filter(|kind| desired.cni == Cni::Flannel && *kind != "Namespace");
+    let id = |object: Value| {
+        let metadata = &object["metadata"];
+        [&object["kind"], &metadata["namespace"], &metadata["name"]]
+            .map(|text| text.as_str().unwrap_or_default().to_owned())
+    };
+    let objects = kinds.filter_map(|kind| flannel::object(desired, endpoint, "", kind));
+    objects.map(id).collect()
 }
 
 /// A machine that is being removed may still serve, so status counts too.

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use guestcluster_api::spec::{self, Component, ControlPlane};
-use guestcluster_bootstrap::{NodeFile, PATCHES};
+use guestcluster_bootstrap::{MOUNTS_PATCH, NodeFile, PATCHES, patch_file};
 use serde_json::{Value, json};
 
 /// What kubeadm mounts into the API server and the controller manager.
@@ -118,6 +118,5 @@ fn patch(component: &str, paths: &BTreeSet<&str>) -> NodeFile {
     let container = json!({ "name": component, "volumeMounts": mounts });
     let patch = json!({ "spec": { "volumes": volumes, "containers": [container] } });
     // kubeadm sorts patches by name. As the last, this one merges with an equal mountPath.
-    let path = format!("{PATCHES}/{component}zz-files+strategic.json");
-    NodeFile::new(&path, "0644", patch.to_string())
+    patch_file(&format!("{component}{MOUNTS_PATCH}"), &patch)
 }

@@ -21,6 +21,8 @@ pub struct Request {
     pub epoch: String,
     /// Names of the add-ons that wait for the upgrade of the control plane.
     pub held: Vec<String>,
+    /// Kind, namespace and name of the objects of the operator's flannel.
+    pub flannel: Vec<[String; 3]>,
 }
 
 /// A named set of objects.

@@ -1,6 +1,9 @@
 //! Failed preflight checks are reported and block provisioning.
 
+use super::requests::assert_says;
 use super::{assert_plan, prod, until_planned, world};
+use guestcluster_api::GuestClusterSpec;
+use guestcluster_api::spec::NodeFile;
 use guestcluster_planner::Action;
 use guestcluster_testkit::World;
 
@@ -128,4 +131,68 @@ fn refuses_overlay_port_of_the_infrastructure() {
     for rendered in [service, render::flannel(&desired, ("a", 1)).into()] {
         assert!(rendered.to_string().contains(":8573"), "{rendered}");
     }
+}
+
+const SYSCTLS: &str = "/etc/sysctl.d/99-guestcluster.conf";
+
+fn add_file(spec: &mut GuestClusterSpec, path: &str) {
+    spec.node.files.push(NodeFile {
+        path: path.to_owned(),
+        content: Some(String::new()),
+        ..NodeFile::default()
+    });
+}
+
+fn accepted(world: &World) -> String {
+    let conditions = world.dry_run().1.conditions.into_iter();
+    let accepted = conditions.filter(|own| own.type_ == "Accepted");
+    accepted.map(|own| own.status + " " + &own.reason).collect()
+}
+
+#[test]
+fn a_new_guest_with_a_reserved_path_gets_no_machine() {
+    let mut world = world(prod().with(|spec| add_file(spec, SYSCTLS)).build());
+    world.run_until_settled(50);
+    assert_eq!(accepted(&world), "False PathReserved");
+    assert_says(&world, SYSCTLS);
+    assert!(world.observe().vms.is_empty());
+}
+
+#[test]
+fn an_edit_that_adds_a_reserved_path_replaces_nothing() {
+    let mut world = super::settled(prod().build());
+    let before = world.running();
+    world.edit(|cluster| add_file(&mut cluster.spec, "/etc/kubernetes/pki/ca.crt"));
+    world.run_until_settled(50);
+    assert_eq!(accepted(&world), "False PathReserved");
+    assert_eq!(world.running(), before);
+}
+
+/// Without a revision, the file comes into force as under a release that did not check it.
+#[test]
+fn a_guest_that_has_a_reserved_path_still_rolls_out() {
+    let mut world = super::settled(prod().control_plane(1).build());
+    world.edit(|cluster| {
+        add_file(&mut cluster.spec, SYSCTLS);
+        cluster.status.as_mut().unwrap().revision = None;
+    });
+    super::until(&mut world, |world| !world.has_node("prod-general-1"));
+    world.edit(|cluster| cluster.spec.node.kubelet.max_pods = Some(64));
+    super::until(&mut world, |world| !world.has_node("prod-general-2"));
+    assert_eq!(accepted(&world), "True PathReserved");
+}
+
+#[test]
+fn add_ons_may_not_have_the_objects_of_our_flannel() {
+    let manifests = serde_json::json!([{ "name": "a", "configMap": "a" }]);
+    let manifests = serde_json::from_value(manifests).unwrap();
+    let world = super::settled(
+        prod()
+            .with(|spec| spec.addons.manifests = manifests)
+            .build(),
+    );
+    let flannel = world.dry_run().0.addons.unwrap().flannel;
+    let daemon_set = ["DaemonSet", "kube-flannel", "kube-flannel"].map(str::to_owned);
+    assert!(flannel.contains(&daemon_set), "{flannel:?}");
+    assert!(flannel.iter().all(|[kind, ..]| kind != "Namespace"));
 }

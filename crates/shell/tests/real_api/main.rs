@@ -9,6 +9,7 @@
 
 mod prober;
 mod scenarios;
+mod strings;
 
 use std::path::Path;
 
@@ -21,4 +22,6 @@ async fn real_api_server_scenarios() {
     let server = Server::start(&tools, Path::new(env!("CARGO_TARGET_TMPDIR"))).await;
     scenarios::run(&server).await;
     prober::finds_a_lost_write(&server).await;
+    strings::survive_an_apply(&server).await;
+    strings::survive_kubectl(&server);
 }

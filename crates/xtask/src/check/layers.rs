@@ -41,7 +41,8 @@ const LAYERS: &[Layer] = &[
     pure("placement", &["capacity"]),
     pure("pki", &[]),
     pure("api", &[]),
-    pure("bootstrap", &["api", "pki"]),
+    pure("yaml", &[]),
+    pure("bootstrap", &["api", "pki", "yaml"]),
     pure("foreign", &[]),
     pure(
         "planner",
@@ -56,9 +57,9 @@ const LAYERS: &[Layer] = &[
     ),
     pure(
         "bridge",
-        &["api", "bootstrap", "capacity", "foreign", "planner"],
+        &["api", "bootstrap", "capacity", "foreign", "planner", "yaml"],
     ),
-    with_io("shell", &[]),
+    with_io("shell", &["yaml"]),
     with_io("backup", &["api", "foreign"]),
     with_io(
         "operator",
@@ -73,6 +74,7 @@ const LAYERS: &[Layer] = &[
             "placement",
             "planner",
             "shell",
+            "yaml",
         ],
     ),
     with_io(
@@ -88,6 +90,7 @@ const LAYERS: &[Layer] = &[
             "placement",
             "planner",
             "shell",
+            "yaml",
         ],
     ),
     with_io("testkit", &["api", "foreign", "pki", "planner"]),

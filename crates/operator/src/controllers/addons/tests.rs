@@ -108,6 +108,7 @@ impl Fixture {
             addons: addons.iter().copied().cloned().collect(),
             epoch: self.1.to_owned(),
             held: vec!["held".to_owned()],
+            flannel: vec![["ConfigMap", "default", "flannel"].map(str::to_owned)],
             ..Request::default()
         };
         let (client, writer) = (&self.0, &Writer::new("test", SYNC_TIMEOUT));
@@ -189,7 +190,16 @@ async fn syncs_addons() {
     rejected_object_holds_up_no_other(&guest).await;
     recreates_built_in_storage_class(&guest).await;
     held_addon_is_neither_applied_nor_pruned(&guest).await;
+    flannel_is_left_to_the_operator(&guest).await;
     restored_inventory_prunes_nothing(&guest).await;
+}
+
+async fn flannel_is_left_to_the_operator(guest: &Fixture) {
+    let addon = guest.addon("cni", &(map("flannel") + &map("other"))).await;
+    guest
+        .sync(&[&addon], "belongs to the operator's flannel")
+        .await;
+    assert!(guest.has("other").await && !guest.has("flannel").await);
 }
 
 /// The same edit renames the add-on, so its objects belong to none that is listed.

@@ -146,6 +146,7 @@ const fn is_warning(type_: ConditionType, reason: Reason) -> bool {
             Reason::KubeVirtUntested
                 | Reason::VersionUntested
                 | Reason::InvalidWindow
+                | Reason::PathReserved
                 | Reason::ImageVersionMismatch
         ) | (ConditionType::AddonsReady, Reason::AddonFailed)
             | (

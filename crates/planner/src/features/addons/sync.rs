@@ -33,12 +33,18 @@ const RECREATED: [&str; 2] = ["StorageClass", "CSIDriver"];
 pub async fn sync<C: GuestObjects>(
     client: C,
     addons: &[Loaded<'_>],
-    Request { epoch, held, .. }: &Request,
+    Request {
+        epoch,
+        held,
+        flannel,
+        ..
+    }: &Request,
 ) -> Result<Vec<AddonStatus>, C::Error> {
     let stored = client.read_inventory().await?;
     let mut run = Run {
         client,
         epoch,
+        flannel,
         inventory: stored.clone(),
         stored,
         desired: BTreeMap::new(),
@@ -89,6 +95,7 @@ pub async fn sync<C: GuestObjects>(
 struct Run<'a, C> {
     client: C,
     epoch: &'a str,
+    flannel: &'a [[String; 3]],
     inventory: Inventory,
     /// The inventory as the guest has it.
     stored: Inventory,
@@ -164,6 +171,15 @@ impl<C: GuestObjects> Run<'_, C> {
             return Ok(None);
         }
         self.desired.insert(id.clone(), addon.name.clone());
+        let key = [&id.kind, &id.namespace, &id.name];
+        if self.flannel.iter().any(|own| own.each_ref() == key) {
+            let message = format!(
+                "{id} belongs to the operator's flannel: remove it from the add-on, or set \
+                 spec.addons.cni to None"
+            );
+            self.fail(&addon.name, &message);
+            return Ok(None);
+        }
         let live = self.client.get(&path).await?;
         let exists = live.is_some();
         let entry = self.inventory.entry(id.clone()).or_default();

@@ -131,7 +131,7 @@ pub(super) fn configuration(
 /// kubeadm also reads JSON, but Calico searches the text for `podSubnet: `.
 fn to_yaml(json: &str) -> Result<String, String> {
     let value: serde_json::Value = serde_json::from_str(json).map_err(|error| error.to_string())?;
-    serde_saphyr::to_string(&value).map_err(|error| error.to_string())
+    guestcluster_yaml::to_string(&value).map_err(|error| error.to_string())
 }
 
 /// Returns the labels that a kubelet may set. Reserved labels are added once the Node exists.

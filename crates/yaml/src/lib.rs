@@ -1,0 +1,70 @@
+//! Writes YAML from which Kubernetes and cloud-init read every string unchanged.
+
+use std::borrow::Cow;
+use std::fmt::Write as _;
+
+use serde::Serialize;
+use serde_json::Value;
+
+/// Makes JSON safe for a YAML parser. The result is still JSON, with the same value.
+///
+/// JSON leaves these characters unescaped, but YAML rejects them or reads them as line breaks.
+/// Others stay as they are, because YAML has no surrogate pairs.
+pub fn from_json(json: &str) -> Cow<'_, str> {
+    let needs_escape = |character| {
+        matches!(
+            character,
+            '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}'
+        )
+    };
+    let count = json.matches(needs_escape).count();
+    if count == 0 {
+        return Cow::Borrowed(json);
+    }
+    // Growing would leave copies of a secret in memory.
+    let mut text = String::with_capacity(json.len() + count * r"\u0000".len());
+    for character in json.chars() {
+        if needs_escape(character) {
+            let _ = write!(text, "\\u{:04x}", u32::from(character));
+        } else {
+            text.push(character);
+        }
+    }
+    Cow::Owned(text)
+}
+
+/// Serializes a value in block style.
+pub fn to_string<T: Serialize>(value: &T) -> Result<String, serde_saphyr::SerializeError> {
+    let is_safe = serde_json::to_value(value).is_ok_and(|value| suits_block_scalars(&value));
+    let options = serde_saphyr::ser_options! { prefer_block_scalars: is_safe };
+    serde_saphyr::to_string_with_options(value, options)
+}
+
+/// Parsers disagree on the indentation of a block scalar that starts with whitespace.
+fn suits_block_scalars(value: &Value) -> bool {
+    match value {
+        Value::String(text) => !(text.contains('\n') && text.starts_with(char::is_whitespace)),
+        Value::Array(items) => items.iter().all(suits_block_scalars),
+        Value::Object(fields) => fields.values().all(suits_block_scalars),
+        Value::Null | Value::Bool(_) | Value::Number(_) => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn escaping_keeps_the_value_of_every_character() {
+        let all: String = (char::MIN..=char::MAX).collect();
+        let json = Value::from(all.as_str()).to_string();
+        assert!(serde_json::from_str::<String>(&from_json(&json)).unwrap() == all);
+    }
+
+    #[test]
+    fn ordinary_text_stays_readable() {
+        assert_eq!(from_json("\"é😀\u{80}\""), "\"é😀\\u0080\"");
+        let yaml = to_string(&serde_json::json!({ "a": "b\n  c\n" })).unwrap();
+        assert_eq!(yaml, "a: |\n  b\n    c\n");
+    }
+}
