@@ -136,10 +136,11 @@ impl Controller {
         let loan = observe::infra::add_hosts(&mut observed.infra, &self.stores, snapshots, &scope);
         let (now, started) = (now(), monotonic());
         if let Some(status) = promote(&desired, &observed, &previous, now) {
-            snapshots.take_back(loan, &mut observed.infra);
-            self.reporter().write_status(&scope, &status, state).await?;
-            state.forget_spec();
-            return Ok(Requeue::After(Duration::ZERO));
+            let promoted = self.reporter().promote(&scope, &status, state).await;
+            if !matches!(promoted, Ok(false)) {
+                snapshots.take_back(loan, &mut observed.infra);
+                return promoted.map(|_| Requeue::After(Duration::ZERO));
+            }
         }
         let (plan, status) = if let Some(mut status) = invalid {
             report::add_revocation(&mut status, &desired, &observed, &previous, now);

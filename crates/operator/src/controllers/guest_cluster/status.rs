@@ -5,7 +5,11 @@
 //! - Changes that clients wait for are written immediately. Counters and machine phases, which
 //!   change often, are written at most once per [`MIN_WRITE_INTERVAL`].
 //! - A Ready guest is reported as unreachable only after several failed probes, also after a restart.
+//! - If the API server rejects a status, what repairs need of it is still written.
 
+mod reduced;
+
+use std::borrow::Cow;
 use std::time::Duration;
 
 use guestcluster_api::operations::Power;
@@ -14,8 +18,9 @@ use guestcluster_planner::action::{Action, RestoreAction};
 use guestcluster_planner::hibernation::is_dormant;
 use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::{TIMESTAMP_FIELDS, equal_ignoring};
-use guestcluster_shell::clock::monotonic;
-use guestcluster_shell::events::Events;
+use guestcluster_shell::clock::{monotonic, now};
+use guestcluster_shell::error::Classify;
+use guestcluster_shell::events::{EventRecord, Events, Severity};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::Client;
 use kube::{Api, ResourceExt};
@@ -96,7 +101,15 @@ impl Reporter<'_> {
                     | Action::RecordDeparture { .. }
             )
         }) {
-            publish_transitions(self.events, run.scope.cluster, run.status).await;
+            if !run
+                .scope
+                .cluster
+                .status
+                .iter()
+                .any(reduced::hides_readiness)
+            {
+                publish_transitions(self.events, run.scope.cluster, run.status).await;
+            }
             return Ok(None);
         }
         // Successful actions requeue immediately, and that reconcile has a newer status.
@@ -119,8 +132,7 @@ impl Reporter<'_> {
         state: &mut ClusterState,
     ) -> Result<(), Error> {
         if decide(scope.cluster, status, None)? != Decision::Skip {
-            self.write_status(scope, status, state).await?;
-            publish_transitions(self.events, scope.cluster, status).await;
+            self.write_and_publish(scope, status, state).await?;
         }
         Ok(())
     }
@@ -140,8 +152,7 @@ impl Reporter<'_> {
             Decision::Write if requeues_now && is_recent(status, age) => Ok(None),
             Decision::Postpone(wait) => Ok(Some(wait)),
             Decision::Write => {
-                self.write_status(scope, status, state).await?;
-                publish_transitions(self.events, scope.cluster, status).await;
+                self.write_and_publish(scope, status, state).await?;
                 Ok(None)
             }
         }
@@ -154,20 +165,94 @@ impl Reporter<'_> {
         status: &GuestClusterStatus,
         state: &mut ClusterState,
     ) -> Result<(), Error> {
-        let (api, time) = (self.clusters(scope.key), monotonic());
-        if self
-            .status
-            .apply(scope.key, &api, scope.cluster, status)
-            .await?
-        {
-            state.status_written = Some(time);
+        self.store(scope, status, state).await.map(drop)
+    }
+
+    async fn write_and_publish(
+        self,
+        scope: &Scope<'_>,
+        status: &GuestClusterStatus,
+        state: &mut ClusterState,
+    ) -> Result<(), Error> {
+        if let Some(written) = self.store(scope, status, state).await? {
+            publish_transitions(self.events, scope.cluster, &written).await;
         }
         Ok(())
+    }
+
+    /// Writes a status with another revision. Returns false if the stored revision stays in force.
+    pub(super) async fn promote(
+        self,
+        scope: &Scope<'_>,
+        status: &GuestClusterStatus,
+        state: &mut ClusterState,
+    ) -> Result<bool, Error> {
+        let stored = scope.cluster.status.as_ref();
+        let has_revision = stored.is_some_and(|status| status.revision.is_some());
+        match self.store(scope, status, state).await {
+            Ok(Some(_)) => {
+                state.forget_spec();
+                Ok(true)
+            }
+            Err(error) if !(has_revision && is_rejection(&error)) => Err(error),
+            Ok(None) | Err(_) => Ok(false),
+        }
+    }
+
+    /// Writes as much of a status as the API server accepts. Returns that, unless it was stored already.
+    async fn store<'s>(
+        self,
+        scope: &Scope<'_>,
+        status: &'s GuestClusterStatus,
+        state: &mut ClusterState,
+    ) -> Result<Option<Cow<'s, GuestClusterStatus>>, Error> {
+        let error = match self.apply(scope, status, state).await {
+            Err(error) if is_rejection(&error) => error,
+            result => return Ok(result?.then_some(Cow::Borrowed(status))),
+        };
+        let text = error.explain();
+        tracing::warn!(cluster = %scope.key, error = text, "status was rejected");
+        let event = EventRecord {
+            severity: Severity::Warning,
+            reason: reduced::EVENT,
+            action: "Reconcile",
+            text,
+            about: None,
+        };
+        self.events.publish(&**scope.cluster, event).await;
+        for status in reduced::fallbacks(scope.cluster.status.as_ref(), status, now()) {
+            match self.apply(scope, &status, state).await {
+                Err(error) if is_rejection(&error) => {}
+                result => return Ok(result?.then_some(Cow::Owned(status))),
+            }
+        }
+        Err(error)
+    }
+
+    async fn apply(
+        self,
+        scope: &Scope<'_>,
+        status: &GuestClusterStatus,
+        state: &mut ClusterState,
+    ) -> Result<bool, Error> {
+        let (api, time) = (self.clusters(scope.key), monotonic());
+        let written = self.status.apply(scope.key, &api, scope.cluster, status);
+        let is_written = written.await?;
+        if is_written {
+            state.status_written = Some(time);
+        }
+        Ok(is_written)
     }
 
     pub(super) fn clusters(self, key: &NamespacedName) -> Api<GuestCluster> {
         Api::namespaced(self.client.clone(), &key.namespace)
     }
+}
+
+/// Returns whether the write has certainly not taken effect, and would fail again.
+pub(super) fn is_rejection(error: &Error) -> bool {
+    use guestcluster_shell::error::Class::{Denied, Rejected};
+    matches!(error.class(), Denied | Rejected)
 }
 
 /// Returns whether the last write, `age` ago, is recent enough to skip an intermediate status.

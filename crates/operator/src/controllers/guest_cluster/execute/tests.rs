@@ -3,6 +3,7 @@
 mod attachments;
 mod lived_in;
 mod ownership;
+mod rejected_status;
 mod slow_guest;
 mod slow_infra;
 
