@@ -99,7 +99,8 @@ loadBalancers:
   # Give every mirror the externalTrafficPolicy Cluster. Set this if the load balancer cannot serve
   # Local, as with Cilium's L2 announcements.
   forceClusterTrafficPolicy: false
-  # Annotation keys that are copied from a guest's Service to its mirror. A trailing * matches any suffix.
+  # Annotation keys that are copied from a guest's Service to its mirror, and that a tenant may set
+  # on a guest's endpoint. A trailing * matches any suffix.
   allowedAnnotations: []
   # Whether LoadBalancer Services get the hosts' own addresses: Detect, Always or Never. A guest may then
   # take no port that the hosts use.
@@ -156,23 +157,22 @@ controlPlanePriorityClass:
   install: true
 
 admission:
-  # Install the ValidatingAdmissionPolicies: deletion protection for GuestClusters with
-  # spec.deletion.protected and their namespaces, and the policies below.
+  # Install the ValidatingAdmissionPolicies: deletion protection for GuestClusters, and the policies
+  # below. Those that protect data are kept on uninstall.
   enabled: true
   # Policy for all VMs in namespaces labelled guestcluster.dev/guests=true. Every VM needs tenant,
   # cluster and role labels. Control-plane VMs also need host anti-affinity, dedicated CPUs,
-  # Guaranteed resources, persistent disks and a reachable IP. Enforce rejects violations, Audit warns
-  # and records them in the audit log, and Off disables the policy.
+  # Guaranteed resources, persistent disks and a reachable IP. Enforce or Off.
   guests: Enforce
-  # Confine the operator's writes to guest namespaces and its own: Enforce, Audit or Off.
+  # Confine the operator's writes to guest namespaces and its own: Enforce or Off.
   operator: Enforce
-  # Reserve for administrators the settings that affect other tenants: Enforce, Audit or Off.
+  # Reserve for administrators the settings that affect other tenants: Enforce or Off.
   tenants: Enforce
   # Warn of edits of a GuestCluster that destroy data, end credentials or undo hardening.
   warnings: true
-  # Deleting what holds a guest's only copy of data or keys, such as its namespace or a backup key, and
-  # taking a guest back without one of its pools. Audit warns if `warnings` is true, and Enforce refuses.
-  deletions: Audit
+  # Refuse to delete what holds a guest's only copy of data or keys, such as a disk, a backup key or
+  # their namespace, and to take a guest back without one of its pools: Enforce or Off.
+  deletions: Enforce
   tenantLimits:
     # Highest value of a PriorityClass that a tenant may name. The default is just below that of
     # guest control planes.
@@ -217,7 +217,8 @@ podDisruptionBudget:
 
 networkPolicy:
   enabled: true
-  # NetworkPolicy peers that may scrape metrics. Empty allows all.
+  # NetworkPolicy peers that may scrape metrics. Default: all Pods except VMs and those in guest
+  # namespaces.
   metricsFrom: []
 
 serviceMonitor:

@@ -1,4 +1,4 @@
-{{/* The binding of a policy. Takes a dict with `root`, `name` and `mode` (Enforce or Audit). */}}
+{{/* The binding of a policy. Takes a dict with `root`, `name` and, for a policy that only advises, `warns`. */}}
 {{- define "operator.binding" -}}
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -8,7 +8,7 @@ metadata:
     {{- include "operator.labels" .root | nindent 4 }}
 spec:
   policyName: {{ .name }}
-  validationActions: {{ ternary "[Audit, Warn]" "[Deny]" (eq .mode "Audit") }}
+  validationActions: {{ ternary "[Audit, Warn]" "[Deny]" (eq .warns true) }}
 {{- end }}
 
 {{/* CEL for the value of an optional string, or '' if it is absent or null. */}}

@@ -1,80 +1,5 @@
-{{- if .Values.admission.enabled }}
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: {{ include "operator.name" . }}-deletion
-  labels:
-    {{- include "operator.labels" . | nindent 4 }}
-spec:
-  failurePolicy: Fail
-  matchConstraints:
-    resourceRules:
-      - apiGroups: [guestcluster.dev]
-        apiVersions: ["*"]
-        resources: [guestclusters]
-        operations: [DELETE]
-  validations:
-    - expression: "!(oldObject.?spec.?deletion.?protected.orValue(false))"
-      reason: Forbidden
-      messageExpression: >-
-        "GuestCluster " + oldObject.metadata.name + " is protected from deletion; to unprotect it, run: kubectl -n "
-        + oldObject.metadata.namespace + " patch guestcluster " + oldObject.metadata.name
-        + " --type=merge -p '{\"spec\":{\"deletion\":{\"protected\":false}}}'"
----
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "operator.name" . }}-deletion
-  labels:
-    {{- include "operator.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "operator.name" . }}-deletion
-  validationActions: [Deny]
----
-# Deleting the namespace would otherwise delete the VMs and disks of a protected GuestCluster.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: {{ include "operator.name" . }}-namespace-deletion
-  labels:
-    {{- include "operator.labels" . | nindent 4 }}
-spec:
-  # Namespaces without guests must stay deletable even if the CRDs are missing.
-  failurePolicy: Ignore
-  paramKind:
-    apiVersion: guestcluster.dev/v1alpha1
-    kind: GuestCluster
-  matchConstraints:
-    resourceRules:
-      - apiGroups: [""]
-        apiVersions: [v1]
-        resources: [namespaces]
-        operations: [DELETE]
-  validations:
-    - expression: "!(params.?spec.?deletion.?protected.orValue(false))"
-      reason: Forbidden
-      messageExpression: >-
-        "GuestCluster " + params.metadata.name + " in this namespace is protected from deletion; to unprotect it, run: kubectl -n "
-        + params.metadata.namespace + " patch guestcluster " + params.metadata.name
-        + " --type=merge -p '{\"spec\":{\"deletion\":{\"protected\":false}}}'"
----
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata:
-  name: {{ include "operator.name" . }}-namespace-deletion
-  labels:
-    {{- include "operator.labels" . | nindent 4 }}
-spec:
-  policyName: {{ include "operator.name" . }}-namespace-deletion
-  validationActions: [Deny]
-  # With no namespace set, this selects the GuestClusters in the namespace being deleted.
-  paramRef:
-    selector: {}
-    parameterNotFoundAction: Allow
-{{- end }}
 {{- if and .Values.admission.enabled (ne .Values.admission.guests "Off") }}
 {{- $name := printf "%s-guests" (include "operator.name" .) }}
----
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -158,6 +83,6 @@ spec:
     {{- include "operator.guests.validations" $rules }}
 {{- range list $name (printf "%s-instances" $name) }}
 ---
-{{ include "operator.binding" (dict "root" $ "name" . "mode" $.Values.admission.guests) }}
+{{ include "operator.binding" (dict "root" $ "name" .) }}
 {{- end }}
 {{- end }}

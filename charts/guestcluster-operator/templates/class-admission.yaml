@@ -1,5 +1,4 @@
-{{- $mode := dig "tenants" "Enforce" .Values.admission }}
-{{- if and .Values.admission.enabled (ne $mode "Off") }}
+{{- if and .Values.admission.enabled (ne (dig "tenants" "Enforce" .Values.admission) "Off") }}
 {{- $name := printf "%s-classes" (include "operator.name" .) }}
 # A rejected edit falls back to the spec in status.class. Until the operator has recorded one, an edit
 # would become that spec.
@@ -36,5 +35,5 @@ spec:
       reason: Forbidden
       message: "this namespace requires a class: wait until the operator has set status.class, then add spec.classRef"
 ---
-{{ include "operator.binding" (dict "root" . "name" $name "mode" $mode) }}
+{{ include "operator.binding" (dict "root" . "name" $name) }}
 {{- end }}

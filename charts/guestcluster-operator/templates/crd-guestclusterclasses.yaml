@@ -532,7 +532,7 @@ spec:
                 type: array
               template:
                 default: {}
-                description: "Fields of a GuestCluster's spec, except `classRef`, `deletion`, `image`, `paused`,\n`restore`, `rolloutAfter`, `tenant`, `version` and `workers`."
+                description: "Fields of a GuestCluster's spec, except `classRef`, `deletion.disks`, `image`, `paused`,\n`restore`, `rolloutAfter`, `tenant`, `version` and `workers`. A guest's own\n`deletion.protected` always wins."
                 properties:
                   addons:
                     properties:
@@ -1526,6 +1526,12 @@ spec:
                             - Drop
                             type: string
                         type: object
+                    type: object
+                  deletion:
+                    properties:
+                      protected:
+                        nullable: true
+                        type: boolean
                     type: object
                   hibernated:
                     type: boolean

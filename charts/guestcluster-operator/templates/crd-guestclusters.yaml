@@ -1404,7 +1404,6 @@ spec:
               deletion:
                 default:
                   disks: Delete
-                  protected: false
                 description: Deletion protection and disk retention.
                 properties:
                   disks:
@@ -1415,8 +1414,8 @@ spec:
                     - Retain
                     type: string
                   protected:
-                    default: false
-                    description: Block deletion of the cluster and its namespace.
+                    description: "Block deletion of the cluster, its namespace, its VMs and any pool that has machines. Default:\nthe class's value, or else `true` unless the profile is `Lab`."
+                    nullable: true
                     type: boolean
                 type: object
               hibernated:
@@ -3468,6 +3467,10 @@ spec:
                     format: int64
                     nullable: true
                     type: integer
+                  protected:
+                    description: Whether the guest is protected from deletion, unless it sets `spec.deletion.protected`.
+                    nullable: true
+                    type: boolean
                   quota:
                     description: The tenant's quota in the class.
                     nullable: true

@@ -169,7 +169,7 @@ spec:
     - expression: variables.old.deletion.disks != 'Retain' || variables.new.deletion.disks == 'Retain'
       message: "this edit ends spec.deletion.disks: Retain, so deleting the guest will delete its disks and volumes"
 ---
-{{ include "operator.binding" (dict "root" . "name" $name "mode" "Audit") }}
+{{ include "operator.binding" (dict "root" . "name" $name "warns" true) }}
 ---
 # A fleet rollout edits no GuestCluster, so the warning comes with the edit of the class.
 apiVersion: admissionregistration.k8s.io/v1
@@ -209,5 +209,5 @@ spec:
         variables.new.template.backup.?keep.orValue(12) >= variables.old.template.backup.?keep.orValue(12)
       message: this edit lowers spec.template.backup.keep, so a rollout deletes the guests' older scheduled backups
 ---
-{{ include "operator.binding" (dict "root" . "name" (printf "%s-classes" $name) "mode" "Audit") }}
+{{ include "operator.binding" (dict "root" . "name" (printf "%s-classes" $name) "warns" true) }}
 {{- end }}

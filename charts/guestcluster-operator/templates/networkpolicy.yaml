@@ -12,14 +12,22 @@ spec:
       {{- include "operator.selector" . | nindent 6 }}
   policyTypes: [Ingress, Egress]
   ingress:
-    # Probes and metrics; the operator serves nothing else.
+    # Probes and metrics; the operator serves nothing else. No policy keeps a Pod's own kubelet out.
     - ports:
         - port: http
           protocol: TCP
-      {{- with .Values.networkPolicy.metricsFrom }}
       from:
+        {{- with .Values.networkPolicy.metricsFrom }}
         {{- toYaml . | nindent 8 }}
-      {{- end }}
+        {{- else }}
+        # The metrics name every tenant. Cluster API's guests run in namespaces without the label.
+        - namespaceSelector:
+            matchExpressions:
+              - {key: guestcluster.dev/guests, operator: NotIn, values: ["true"]}
+          podSelector:
+            matchExpressions:
+              - {key: kubevirt.io, operator: NotIn, values: [virt-launcher]}
+        {{- end }}
   egress:
     # The infrastructure API server, and guest API servers and etcd members, whose addresses and ports
     # are not known in advance.

@@ -1,5 +1,4 @@
-{{- $mode := dig "operator" "Enforce" .Values.admission }}
-{{- if and .Values.admission.enabled (ne $mode "Off") }}
+{{- if and .Values.admission.enabled (ne (dig "operator" "Enforce" .Values.admission) "Off") }}
 {{- $name := printf "%s-writes" (include "operator.name" .) }}
 # Confines the operator's writes, because RBAC cannot select namespaces by label.
 apiVersion: admissionregistration.k8s.io/v1
@@ -156,5 +155,5 @@ spec:
       reason: Forbidden
       message: the operator may only cordon and uncordon Nodes
 ---
-{{ include "operator.binding" (dict "root" . "name" $name "mode" $mode) }}
+{{ include "operator.binding" (dict "root" . "name" $name) }}
 {{- end }}

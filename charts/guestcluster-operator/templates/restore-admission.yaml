@@ -1,14 +1,8 @@
-{{- if .Values.admission.enabled }}
-{{- $name := printf "%s-restore" (include "operator.name" .) }}
-# An old control-plane machine would serve the restored guest's endpoint, with the same CAs. Unlike the
-# operator, this prevents that while the guest is paused or orphaned too.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: {{ $name }}
-  labels:
-    {{- include "operator.labels" . | nindent 4 }}
-spec:
+{{- /*
+An old control-plane machine would serve the restored guest's endpoint, with the same CAs. Unlike the operator, this
+prevents that while the guest is paused or orphaned too.
+*/}}
+{{- define "operator.restore" }}
   failurePolicy: Fail
   matchConstraints:
     objectSelector:
@@ -28,6 +22,5 @@ spec:
       messageExpression: >-
         "VM " + object.metadata.name + " was halted by a restore, and must not run beside the restored guest: cancel
         the restore to start it. If no restore is in progress, remove its label guestcluster.dev/halted-by-restore"
----
-{{ include "operator.binding" (dict "root" . "name" $name "mode" "Enforce") }}
 {{- end }}
+{{- include "operator.guard" (dict "root" . "name" "restore" "spec" "operator.restore") }}

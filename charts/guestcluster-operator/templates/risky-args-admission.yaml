@@ -71,5 +71,5 @@ spec:
         'extraArgs changes ' + {{ include "operator.celNames" (print "variables.flags" $index) }} + {{ print ", which may " $risk.effect | quote }}
     {{- end }}
 ---
-{{ include "operator.binding" (dict "root" . "name" $name "mode" "Audit") }}
+{{ include "operator.binding" (dict "root" . "name" $name "warns" true) }}
 {{- end }}

@@ -1,10 +1,15 @@
+{{- /* CEL for an IPv4 address as a number. */}}
+{{- define "operator.celAddress" -}}
+{{ . }}.split('.').transformList(i, part, int(part) * [16777216, 65536, 256, 1][i]).sum()
+{{- end }}
+
 {{- /* `helm upgrade --reuse-values` does not add new values, so they have defaults here too. */}}
-{{- $mode := dig "tenants" "Enforce" .Values.admission }}
-{{- if and .Values.admission.enabled (ne $mode "Off") }}
+{{- if and .Values.admission.enabled (ne (dig "tenants" "Enforce" .Values.admission) "Off") }}
 {{- $name := printf "%s-tenants" (include "operator.name" .) }}
 {{- $priority := dig "tenantLimits" "maxPriority" 99999999 .Values.admission | int64 }}
 {{- $bandwidth := dig "tenantLimits" "maxMigrationBandwidth" "1Gi" .Values.admission }}
 {{- $validity := dig "tenantLimits" "minCertificateValidity" "24h" .Values.admission }}
+{{- $allowed := dig "allowedAnnotations" list (.Values.loadBalancers | default dict) | default list | toJson }}
 # Reserves for administrators the settings that affect other tenants. Unchanged values always pass.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -30,7 +35,41 @@ spec:
         {{ include "operator.celString" "image.?registry" }}.find('^[^/]*') +
         image.?http.?url.orValue('').find('^[a-z]+://[^/]*')])
     {{- end }}
+    {{- range $variable, $spec := dict "endpoint" "spec" "oldEndpoint" "oldSpec" }}
+    - name: {{ $variable }}
+      expression: variables.{{ $spec }}.?controlPlane.?endpoint.?annotations.orValue({})
+    {{- end }}
+    - name: allowedKeys
+      expression: >-
+        '^(' + ({{ $allowed }} + ['']).map(key, key.replace('.', '[.]').replace('*', '.*')).join('|') + ')$'
+    # Each entry is an address, a CIDR or FIRST-LAST.
+    - name: ranges
+      expression: >-
+        namespaceObject.metadata.?annotations[?'guestcluster.dev/load-balancer-addresses'].orValue('').replace(' ', '').split(',')
+    - name: refusedKeys
+      expression: >-
+        variables.endpoint.filter(key, variables.endpoint[?key] != variables.oldEndpoint[?key] && !key.matches(variables.allowedKeys) &&
+        !(key.matches('^((metallb[.]io|metallb[.]universe[.]tf)/loadBalancerIPs|kube-vip[.]io/loadbalancerIPs|lbipam[.]cilium[.]io/ips|io[.]cilium/lb-ipam-ips)$') &&
+        string(variables.endpoint[key]).replace(' ', '').split(',').all(address, isIP(address) && ip(address).family() == 4 &&
+        variables.ranges.exists(range, isCIDR(range) ? cidr(range) == cidr(range).masked() && cidr(range).containsIP(address) :
+        [range.split('-')].exists(ends, size(ends) <= 2 && ends.all(end, isIP(end) && ip(end).family() == 4) &&
+        [ends[0], address, ends[size(ends) - 1]].map(text, {{ include "operator.celAddress" "text" }}).isSorted())))))
+        .map(key, string(key))
   validations:
+    - expression: size(variables.refusedKeys) == 0 || variables.privileged
+      reason: Forbidden
+      messageExpression: >-
+        'only an administrator may set the endpoint annotation ' + variables.refusedKeys[0] + ': remove it, or ask to have ' +
+        'its key in the chart value loadBalancers.allowedAnnotations, or its address in the annotation ' +
+        'guestcluster.dev/load-balancer-addresses of the namespace'
+    # These reach the launcher Pod, for which external-dns publishes a name, or Kube-OVN or another IPAM picks an address.
+    - expression: >-
+        variables.pools.all(pool, pool.?machine.?annotations.orValue({}).all(key,
+        !key.matches('^(external-dns[.]|ipam[.])|[.]kubernetes[.]io/(ip_address|ip_pool|mac_address|logical_switch|eip|snat)$') ||
+        variables.oldPools.exists(old, old.?name == pool.?name && old.?machine.?annotations[?key] == pool.machine.annotations[?key]))) ||
+        variables.privileged
+      reason: Forbidden
+      message: "only an administrator may choose a machine's address or DNS name: remove that key from machine.annotations"
     - expression: >-
         variables.pools.all(pool,
         variables.oldPools.exists(old, old.?name == pool.?name && old.?placement == pool.?placement) ||
@@ -79,7 +118,7 @@ spec:
         image.pullSecret is sent to the image's server, so changing either needs permission to get that Secret: ask an
         administrator
 ---
-{{ include "operator.binding" (dict "root" . "name" $name "mode" $mode) }}
+{{ include "operator.binding" (dict "root" . "name" $name) }}
 ---
 # Runs once for each PriorityClass.
 apiVersion: admissionregistration.k8s.io/v1
@@ -109,7 +148,7 @@ spec:
         "only an administrator may use PriorityClass " + string(variables.class) + " here: remove priorityClassName, or
         choose another class with a value of at most {{ $priority }}"
 ---
-{{ include "operator.binding" (dict "root" . "name" (printf "%s-priority" $name) "mode" $mode) }}
+{{ include "operator.binding" (dict "root" . "name" (printf "%s-priority" $name)) }}
   paramRef:
     selector: {}
     parameterNotFoundAction: Allow

@@ -1,15 +1,9 @@
-{{- if .Values.admission.enabled }}
-{{- $name := printf "%s-csi" (include "operator.name" .) }}
-{{- $volumes := .Values.volumes | default dict }}
-# Confines each guest's CSI controller to that guest's volumes, which are named CLUSTER-pv-ID, and to
-# their snapshots, CLUSTER-snap-ID.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: {{ $name }}
-  labels:
-    {{- include "operator.labels" . | nindent 4 }}
-spec:
+{{- /*
+Confines each guest's CSI controller to that guest's volumes, which are named CLUSTER-pv-ID, and to their snapshots,
+CLUSTER-snap-ID. The controllers keep running without the operator.
+*/}}
+{{- define "operator.csi.writes" }}
+  {{- $volumes := .root.Values.volumes | default dict }}
   failurePolicy: Fail
   matchConstraints:
     resourceRules:
@@ -77,19 +71,13 @@ spec:
         variables.new.spec.all(key, key == 'resources' || variables.new.spec[?key] == variables.old.spec[?key]))
       reason: Forbidden
       message: a CSI controller may change only the size of a volume
----
-{{ include "operator.binding" (dict "root" . "name" $name "mode" "Enforce") }}
-{{- if ne .Values.admission.guests "Off" }}
----
-# RBAC limits which VM a CSI controller attaches to, but not what it attaches. virt-api makes that
-# change under its own identity, so this policy applies to everyone.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
-metadata:
-  name: {{ $name }}-hotplug
-  labels:
-    {{- include "operator.labels" . | nindent 4 }}
-spec:
+{{- end }}
+
+{{- /*
+RBAC limits which VM a CSI controller attaches to, but not what it attaches. virt-api makes that change under its own
+identity, so this policy applies to everyone.
+*/}}
+{{- define "operator.csi.hotplug" }}
   failurePolicy: Fail
   matchConstraints:
     objectSelector:
@@ -119,7 +107,7 @@ spec:
         name in variables.old)
       reason: Forbidden
       message: "a machine's disk, a golden image or another guest's volume cannot be hotplugged into a guest: attach a clone"
----
-{{ include "operator.binding" (dict "root" . "name" (printf "%s-hotplug" $name) "mode" .Values.admission.guests) }}
 {{- end }}
-{{- end }}
+
+{{- include "operator.guard" (dict "root" . "name" "csi" "spec" "operator.csi.writes") }}
+{{- include "operator.guard" (dict "root" . "name" "csi-hotplug" "spec" "operator.csi.hotplug" "off" (eq .Values.admission.guests "Off")) }}

@@ -83,8 +83,9 @@ pub struct GuestClusterClassSpec {
     /// Version of the guests that set no `spec.version`.
     #[schemars(length(max = 20))]
     pub default_version: String,
-    /// Fields of a GuestCluster's spec, except `classRef`, `deletion`, `image`, `paused`,
-    /// `restore`, `rolloutAfter`, `tenant`, `version` and `workers`.
+    /// Fields of a GuestCluster's spec, except `classRef`, `deletion.disks`, `image`, `paused`,
+    /// `restore`, `rolloutAfter`, `tenant`, `version` and `workers`. A guest's own
+    /// `deletion.protected` always wins.
     #[serde(default)]
     #[schemars(schema_with = "schema::template")]
     pub template: Map<String, Value>,

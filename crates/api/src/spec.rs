@@ -12,6 +12,7 @@ mod addons;
 mod capacity;
 mod control_plane;
 mod credentials;
+mod deletion;
 mod device;
 mod disk;
 mod image;
@@ -37,6 +38,7 @@ pub use addons::{AddonManifest, Addons};
 pub use capacity::{CapacityPolicy, CapacityScope, CoLocation, MaxPerHostPolicy, Repair};
 pub use control_plane::{Audit, AuditWebhook, Component, ControlPlane, Oidc};
 pub use credentials::{Credentials, Rotation, RotationStep};
+pub use deletion::{Deletion, DiskPolicy};
 pub use device::{Device, DeviceKind};
 pub use disk::{AccessMode, DataDisk, Disk, VolumeMode};
 pub use image::{Image, ImageDataSource, ImageHttp, ImagePvc, PullMethod};
@@ -396,27 +398,4 @@ pub struct LoadBalancers {
     /// `guestcluster.dev/load-balancer-addresses` must list it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub fixed_addresses: bool,
-}
-
-/// Deletion protection and disk retention.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
-#[serde(rename_all = "camelCase")]
-pub struct Deletion {
-    /// Block deletion of the cluster and its namespace.
-    #[serde(default)]
-    pub protected: bool,
-    /// Whether to `Delete` or `Retain` the machines' PVCs and the guest's volumes when the cluster is deleted.
-    /// A volume whose reclaim policy is `Retain` always stays.
-    #[serde(default)]
-    pub disks: DiskPolicy,
-}
-
-/// What happens to disks when their cluster is deleted.
-#[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum DiskPolicy {
-    /// Delete the PVCs.
-    #[default]
-    Delete,
-    /// Keep the PVCs, labelled and without an owner.
-    Retain,
 }

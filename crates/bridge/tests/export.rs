@@ -194,6 +194,23 @@ fn every_image_source_is_exported_or_listed() {
     }
 }
 
+#[test]
+fn notes_the_protection_that_is_in_force() {
+    for (protected, is_noted) in [
+        (json!(null), true),
+        (json!(true), true),
+        (json!(false), false),
+    ] {
+        let mut spec = full();
+        spec["deletion"]["protected"] = protected;
+        let notes = exported(&cluster(&spec), VERSIONS[0]).unmapped;
+        let found = notes
+            .iter()
+            .any(|note| note.field == "spec.deletion.protected");
+        assert_eq!(found, is_noted, "{}", spec["deletion"]);
+    }
+}
+
 /// Asserts that either the manifests or the unmapped list differ.
 fn assert_export_differs(path: &str, before: &Value, after: &Value) {
     for version in VERSIONS {

@@ -1,7 +1,7 @@
 //! Builders for GuestClusters and infrastructure clusters.
 
 use guestcluster_api::spec::{
-    AccessMode, Binding, Cni, ControlPlane, DiskPolicy, EndpointType, Image, WorkerPool,
+    AccessMode, Binding, Cni, ControlPlane, Deletion, DiskPolicy, EndpointType, Image, WorkerPool,
 };
 use guestcluster_api::{GuestCluster, GuestClusterSpec, labels};
 use guestcluster_planner::observed::{Host, Infra, Quantity};
@@ -13,7 +13,7 @@ pub fn start() -> Timestamp {
     Timestamp::from_second(1_800_000_000).unwrap_or_default()
 }
 
-/// Builds a GuestCluster in namespace `tenant-a` with one control-plane machine and no workers.
+/// Builds an unprotected GuestCluster in `tenant-a` with one control-plane machine and no workers.
 pub fn cluster(name: &str) -> ClusterBuilder {
     let spec = GuestClusterSpec {
         version: "v1.36.3".to_owned(),
@@ -28,6 +28,7 @@ pub fn cluster(name: &str) -> ClusterBuilder {
             replicas: 1,
             ..ControlPlane::default()
         },
+        deletion: Deletion::DISPOSABLE,
         ..GuestClusterSpec::default()
     };
     let mut cluster = GuestCluster::new(name, spec);
@@ -105,7 +106,7 @@ impl ClusterBuilder {
     /// Enables deletion protection.
     #[must_use]
     pub fn protected(mut self) -> Self {
-        self.0.spec.deletion.protected = true;
+        self.0.spec.deletion.protected = Some(true);
         self
     }
 

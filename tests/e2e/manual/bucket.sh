@@ -18,6 +18,8 @@ edit "{\"backup\": {\"destination\": {\"pvc\": null, \"s3\": {\"endpoint\": \"$S
 kubectl -n tenant-a wait guestcluster/prod --for=condition=BackupHealthy --timeout=10m
 
 step lose the namespace
+refused kubectl delete namespace tenant-a | has allow-data-loss
+kubectl annotate namespace tenant-a guestcluster.dev/allow-data-loss=true
 kubectl delete namespace tenant-a
 
 step restore from the bucket

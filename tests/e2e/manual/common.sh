@@ -104,8 +104,9 @@ ensure_operator() {
 	kubectl apply -f examples/namespace.yaml
 }
 
-# Prints the example guest with one control-plane machine and one worker.
+# Prints the example guest, unprotected, with one control-plane machine and one worker.
 small_guest() {
 	sed 's/replicas: 3/replicas: 1/' examples/guestcluster.yaml
 	echo '  controlPlane: {replicas: 1}'
+	echo '  deletion: {protected: false}'
 }

@@ -26,6 +26,7 @@ kubectl -n guestcluster-system rollout status deployment/guestcluster-operator
 (
 	cd target/dist
 	kubectl apply --server-side -f install.yaml
+	kubectl annotate crd guestclusters.guestcluster.dev guestcluster.dev/allow-data-loss=true
 	kubectl delete -f install.yaml
 )
 

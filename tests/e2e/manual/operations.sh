@@ -14,16 +14,19 @@ image | has ":$tag"
 helm rollback guestcluster-operator --namespace guestcluster-system --wait
 image | has :dist
 
+step a guest is protected by default
+refused kubectl -n "$ns" delete vm,dv --all --dry-run=server | has 'deleting VirtualMachine prod-general'
+refused kubectl delete namespace "$ns" --dry-run=server | has 'protected from deletion'
+refused edit '{"workers": []}' | has 'omits pool general'
+refusal=$(refused kubectl delete guestcluster "$name" -n "$ns")
+eval "${refusal##*run: }"
+field guestcluster/prod .spec.deletion.protected | has false
+kubectl -n tenant-a patch guestcluster prod --type=merge -p '{"spec":{"deletion":{"protected":false}}}'
+
 step orphan the guest and take it back
 kubectl -n tenant-a get guestcluster prod -o json | jq '{apiVersion, kind, metadata: {name: "prod"}, spec} | del(.spec.restore)' > prod.yaml
 kubectl -n tenant-a delete guestcluster prod --cascade=orphan
 guest get nodes
 kubectl -n tenant-a apply -f prod.yaml
 settle
-
-step follow the message of a protected guest
-edit '{"deletion": {"protected": true}}'
-refusal=$(refused kubectl delete guestcluster "$name" -n "$ns")
-eval "${refusal##*run: }"
-field guestcluster/prod .spec.deletion.protected | has false
 [ "$(field vmi '.items[*].metadata.uid')" = "$vmis" ]

@@ -54,6 +54,7 @@ velero backup create tenant-a --include-namespaces tenant-a --exclude-resources 
 
 step lose the namespace
 kubectl -n tenant-a delete guestcluster prod
+kubectl annotate namespace tenant-a guestcluster.dev/allow-data-loss=true
 kubectl delete namespace tenant-a
 kubectl delete pv "${volumes[@]}"
 
@@ -72,6 +73,7 @@ field guestcluster/prod .status.originalUID | has "$uid"
 
 step deleting it leaves only that volume
 kubectl -n tenant-a delete guestcluster prod
+kubectl -n tenant-a annotate dv earlier guestcluster.dev/allow-data-loss=true
 kubectl -n tenant-a delete dv earlier
 eventually 'No resources' kubectl -n tenant-a get vm,dv,pvc,secret,service -l guestcluster.dev/cluster
 kubectl patch pv "${volumes[@]}" -p '{"spec": {"persistentVolumeReclaimPolicy": "Delete"}}'

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 use crate::env::TestEnv;
+use crate::kubectl::discard;
 use crate::scenario;
 use crate::services::volumes::restore::recreate;
 use crate::suite::Scenario;
@@ -70,5 +71,5 @@ async fn schedule_on_s3(env: &TestEnv) -> Result<()> {
 
 pub(crate) async fn delete_shared_guest(env: &TestEnv) -> Result<()> {
     Cluster::new(env, NAME, NAME).delete().await?;
-    env.kubectl(&["delete", "namespace", NAME]).await.map(drop)
+    discard(env, &format!("namespace {NAME}")).await.map(drop)
 }

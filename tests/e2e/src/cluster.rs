@@ -57,12 +57,13 @@ impl<'a> Cluster<'a> {
         Ok(())
     }
 
-    /// Builds a minimal manifest with `extra` merged into its spec.
+    /// Builds a minimal, unprotected manifest with `extra` merged into its spec.
     pub fn manifest(&self, workers: u32, extra: &serde_json::Value) -> anyhow::Result<String> {
         let mut spec = serde_json::json!({
             "version": self.env.release().version(),
             "image": { "registry": self.env.image()? },
             "workers": [{ "name": "general", "replicas": workers }],
+            "deletion": { "protected": false },
         });
         merge(&mut spec, extra);
         let manifest = serde_json::json!({
@@ -84,8 +85,12 @@ impl<'a> Cluster<'a> {
         Ok(())
     }
 
-    /// Deletes the cluster and waits until it is gone.
+    /// Deletes the cluster, even a protected one, and waits until it is gone.
     pub async fn delete(&self) -> anyhow::Result<()> {
+        if self.get().await?.is_protected() {
+            let lift = serde_json::json!({ "deletion": { "protected": false } });
+            self.edit(&lift).await?;
+        }
         // In the first release, the singular is also a category.
         let arguments = ["-n", self.namespace, "delete", "guestclusters", self.name];
         let arguments = [&arguments[..], &["--timeout=240s"]].concat();

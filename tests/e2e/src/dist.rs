@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 use crate::env::{RELEASE, SYSTEM, TestEnv};
+use crate::kubectl::allow_data_loss;
 use crate::scenario;
 use crate::suite::Scenario;
 
@@ -116,6 +117,7 @@ async fn preflight_check(env: &TestEnv) -> Result<()> {
 async fn install_from_manifest(env: &TestEnv) -> Result<()> {
     shell(env, "kubectl apply --server-side -f install.yaml").await?;
     create_and_delete_guest(env, "manifest").await?;
+    allow_data_loss(env, "crd guestclusters.guestcluster.dev").await?;
     shell(env, "kubectl delete -f install.yaml").await.map(drop)
 }
 

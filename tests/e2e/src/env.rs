@@ -256,8 +256,14 @@ impl TestEnv {
         };
         for [kind, namespace, name] in now.difference(before) {
             let arguments = ["-n", namespace, "delete", kind, name, "--timeout=120s"];
-            match self.kubectl(&arguments).await {
-                Ok(_) => println!("{kind} {namespace}/{name} was deleted"),
+            let deleted = if kind.starts_with("guestclusters.") {
+                let guest = crate::cluster::Cluster::new(self, namespace, name);
+                guest.delete().await
+            } else {
+                self.kubectl(&arguments).await.map(drop)
+            };
+            match deleted {
+                Ok(()) => println!("{kind} {namespace}/{name} was deleted"),
                 Err(error) => println!("{error:#}"),
             }
         }

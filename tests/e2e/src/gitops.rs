@@ -233,13 +233,7 @@ async fn self_heal_fights_nothing(env: &TestEnv) -> Result<()> {
     )
     .await?;
     until("the edit is undone", READY_TIMEOUT, || async {
-        Ok(guest(env)
-            .get()
-            .await?
-            .spec
-            .deletion
-            .protected
-            .then_some(()))
+        Ok(guest(env).get().await?.is_protected().then_some(()))
     })
     .await?;
     tenant(env).settle().await.map(drop)

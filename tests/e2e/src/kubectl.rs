@@ -10,6 +10,18 @@ pub(crate) async fn kubectl(env: &TestEnv, line: &str) -> anyhow::Result<String>
     env.kubectl(&line.split(' ').collect::<Vec<_>>()).await
 }
 
+/// Lifts the guard against deleting these objects, which are given as for [`kubectl`].
+pub(crate) async fn allow_data_loss(env: &TestEnv, objects: &str) -> anyhow::Result<()> {
+    let line = format!("annotate --overwrite {objects} guestcluster.dev/allow-data-loss=true");
+    kubectl(env, &line).await.map(drop)
+}
+
+/// Deletes objects that hold the only copy of data or keys.
+pub(crate) async fn discard(env: &TestEnv, objects: &str) -> anyhow::Result<String> {
+    allow_data_loss(env, objects).await?;
+    kubectl(env, &format!("delete {objects}")).await
+}
+
 /// Applies an object to the infrastructure cluster.
 pub(crate) async fn apply(env: &TestEnv, object: &Value) -> anyhow::Result<()> {
     let arguments = ["apply", "--server-side", "-f", "-"];

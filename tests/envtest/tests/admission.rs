@@ -17,6 +17,7 @@ mod least_privilege;
 mod limits;
 mod orphaning;
 mod platforms;
+mod protection;
 mod restore;
 mod rules;
 mod tenants;

@@ -42,6 +42,9 @@ pub struct AppliedClass {
     /// Overridable fields that have their default value in `spec`, and therefore the class's value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub inherited: Vec<String>,
+    /// Whether the guest is protected from deletion, unless it sets `spec.deletion.protected`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protected: Option<bool>,
     /// The tenant's quota in the class.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quota: Option<Quota>,

@@ -21,6 +21,15 @@ macro_rules! unmerged {
                 $($(self.$operation.clone_from(&other.$operation);)?)+
                 self
             }
+
+            /// Resets those fields to the values that stored digests and revisions have.
+            #[must_use]
+            pub fn without_operations(self) -> Self {
+                self.with_operations_of(&Self {
+                    deletion: crate::spec::Deletion::DISPOSABLE,
+                    ..Self::default()
+                })
+            }
         }
     };
 }

@@ -20,7 +20,13 @@ fn pool_schema() -> Value {
 }
 
 pub(super) fn template(_: &mut SchemaGenerator) -> Schema {
-    partial(spec_schema(), |name| !UNMERGED_FIELDS.contains(&name))
+    let mut spec = spec_schema();
+    if let Some(fields) = spec["properties"]["deletion"]["properties"].as_object_mut() {
+        fields.retain(|name, _| name == "protected");
+    }
+    partial(spec, |name| {
+        name == "deletion" || !UNMERGED_FIELDS.contains(&name)
+    })
 }
 
 pub(super) fn worker_template(_: &mut SchemaGenerator) -> Schema {

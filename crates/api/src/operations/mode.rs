@@ -185,7 +185,7 @@ impl Signals {
         Self {
             paused: spec.paused,
             hibernated: spec.hibernated,
-            protected: spec.deletion.protected,
+            protected: cluster.is_protected(),
             deleting: meta.deletion_timestamp.is_some(),
             orphaning: meta.finalizers.iter().flatten().any(|f| f == "orphan"),
             has_held_edit: cluster.restore_edit() == Edit::Held,

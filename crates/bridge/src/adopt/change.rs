@@ -281,6 +281,9 @@ fn removal(object: &Object, live: &Value) -> Next {
         if object.kind.is_capk() && !meta["ownerReferences"].is_null() {
             return patch(guarded_patch(live, "ownerReferences", &Value::Null));
         }
+        if object.kind == Kind::GuestCluster && live["spec"]["deletion"]["protected"] != false {
+            return patch(json!({ "spec": { "deletion": { "protected": false } } }));
+        }
         return Next::Write(Write::Delete {
             uid: meta["uid"].as_str().unwrap_or_default().to_owned(),
             orphans: object.kind.is_cluster_api(),

@@ -15,6 +15,9 @@ use super::node::Node;
 use crate::spec_diff::{self, Path, SavedField};
 use reasons::{Caveat, REASONS};
 
+/// Its default depends on the profile, and `false` loses nothing.
+const PROTECTION: &str = "/deletion/protected";
+
 /// A GuestCluster setting without an equivalent in Cluster API or CAPK.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unmapped {
@@ -58,9 +61,21 @@ pub(super) fn list(
 ) -> Vec<Unmapped> {
     let mut list: Vec<_> = kept
         .iter()
-        .filter(|(path, _)| !spec_diff::is_translated(path))
+        .filter(|(path, _)| {
+            !spec_diff::is_translated(path) && (desired.protected || *path != PROTECTION)
+        })
         .map(|(path, kept)| unmapped_field(path, kept))
         .collect();
+    if desired.protected && !kept.contains_key(PROTECTION) {
+        let by_default = SavedField {
+            is: json!(true),
+            read: Value::Null,
+        };
+        list.push(Unmapped {
+            fate: Handling::Otherwise,
+            ..unmapped_field(PROTECTION, &by_default)
+        });
+    }
     for pool in &desired.pools {
         for (path, instead) in Node::new(desired, pool).secrets {
             let reason = "the content is not in the manifests, and machines wait for its Secret";

@@ -101,6 +101,10 @@ impl Server {
                 if object.kind != Kind::Secret {
                     assert_eq!(live["metadata"]["uid"], *uid);
                 }
+                // The chart's policy refuses this otherwise.
+                if object.kind == Kind::GuestCluster {
+                    assert_eq!(live["spec"]["deletion"]["protected"], false);
+                }
                 if orphans {
                     self.orphan(&uid);
                 }

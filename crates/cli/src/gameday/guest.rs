@@ -58,7 +58,7 @@ pub(super) fn disposable(template: &GuestCluster, name: &str, checks_mtu: bool) 
         .labels_mut()
         .insert(labels::GAMEDAY.to_owned(), name.to_owned());
     let spec = &mut cluster.spec;
-    spec.deletion = Deletion::default();
+    spec.deletion = Deletion::DISPOSABLE;
     (spec.paused, spec.hibernated) = (false, false);
     spec.restore = None;
     // A class may forbid the remaining fields.

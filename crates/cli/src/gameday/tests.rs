@@ -56,7 +56,7 @@ fn guest_is_disposable_whatever_the_manifest_says() {
     );
     assert_eq!(
         (spec.deletion, spec.paused, spec.restore),
-        (Deletion::default(), false, None)
+        (Deletion::DISPOSABLE, false, None)
     );
     assert!(spec.backup.unwrap().suspend && spec.network.mtu.verify);
 }

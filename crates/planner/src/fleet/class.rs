@@ -192,10 +192,7 @@ fn has_machines(cluster: &GuestCluster) -> bool {
 /// A guest that had machines before its namespace was tied to classes keeps its spec of that time.
 fn without_class(input: &Admission<'_>, previous: AppliedClass) -> Checked<Option<AppliedClass>> {
     let cluster = input.cluster;
-    let spec = cluster
-        .requested_spec()
-        .clone()
-        .with_operations_of(&GuestClusterSpec::default());
+    let spec = cluster.requested_spec().clone().without_operations();
     let Some(offered) = offered(input.namespace) else {
         return check_update(cluster, &spec).map(|()| None);
     };
@@ -259,6 +256,7 @@ fn with_class(
         definition: Some(revision.definition()),
         addon_namespaces: merged.addon_namespaces,
         inherited: merged.inherited,
+        protected: Some(merged.protected),
         rejection: None,
         ..previous.clone()
     };

@@ -117,6 +117,6 @@ pub(crate) fn is_unaccepted(status: &GuestClusterStatus) -> bool {
 
 /// Returns whether the guest has no spec in force, and is reconciled only to withdraw access.
 pub fn only_revokes(cluster: &GuestCluster) -> bool {
-    (cluster.metadata.deletion_timestamp.is_none() || cluster.spec.deletion.protected)
+    (cluster.metadata.deletion_timestamp.is_none() || cluster.is_protected())
         && cluster.status.as_ref().is_some_and(is_unaccepted)
 }

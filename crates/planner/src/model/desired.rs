@@ -282,7 +282,7 @@ impl Desired {
             kube_proxy: spec.addons.kube_proxy != Some(false),
             manifests: spec.addons.manifests.clone(),
             certificate_life: validity,
-            protected: spec.deletion.protected,
+            protected: cluster.is_protected(),
             disks: spec.deletion.disks,
             capacity_policy: spec.capacity_policy,
             capacity_scope: spec.capacity_scope,

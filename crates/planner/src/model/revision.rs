@@ -93,9 +93,7 @@ fn resolve(cluster: &GuestCluster) -> Option<(GuestClusterSpec, Option<GuestClus
 
 /// Returns `status.revision.spec`.
 pub(crate) fn encode(spec: &GuestClusterSpec) -> Option<String> {
-    let stored = spec
-        .clone()
-        .with_operations_of(&GuestClusterSpec::default());
+    let stored = spec.clone().without_operations();
     serde_json::to_string(&stored)
         .ok()
         .filter(|text| text.len() <= MAX_RECORD_BYTES)

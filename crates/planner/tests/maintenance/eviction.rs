@@ -341,7 +341,7 @@ fn machines_that_will_not_move_are_stuck() {
         &world.status(),
         world.now(),
     );
-    world.edit(|cluster| cluster.spec.deletion.protected = true);
+    world.edit(|cluster| cluster.spec.deletion.protected = Some(true));
     world.delete_cluster();
     let (_, protected) = world.dry_run();
     for (status, cause) in [

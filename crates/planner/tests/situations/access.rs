@@ -237,7 +237,7 @@ fn paused_guest_reports_the_group() {
 }
 
 fn revoke_during_blocked_deletion(world: &mut World) {
-    world.edit(|cluster| cluster.spec.deletion.protected = true);
+    world.edit(|cluster| cluster.spec.deletion.protected = Some(true));
     world.delete_cluster();
     world.step(REMOVE);
     world.step(Step::Revoke);

@@ -1,5 +1,7 @@
 //! Cluster deletion.
 
+mod protection;
+
 use super::{assert_plan, prod, settled, until_planned};
 use guestcluster_planner::Action;
 use guestcluster_testkit::{ReconcileFault, Step, World};

@@ -139,7 +139,7 @@ fn patch_that_needs_no_admission_runs_beside_a_rejected_edit() {
     world.edit(|cluster| {
         let revert = r#"{"spec": {"deletion": {"protected": false}}}"#;
         cluster.spec.restore.as_mut().unwrap().revert_patch = Some(revert.to_owned());
-        cluster.spec.deletion.protected = true;
+        cluster.spec.deletion.protected = Some(true);
     });
     settle(&mut world);
     assert_eq!(world.restore_phase(), Some(RestorePhase::Completed));

@@ -105,7 +105,7 @@ fn assert_happens(world: &mut World, previews: &[Preview]) {
 }
 
 #[rstest]
-#[case::in_place(0, |s: &mut GuestClusterSpec| s.deletion.protected = true)]
+#[case::in_place(0, |s: &mut GuestClusterSpec| s.deletion.protected = Some(true))]
 #[case::upgrade(18, |s: &mut GuestClusterSpec| s.version = "v1.36.4".into())]
 #[case::downgrade(0, |s: &mut GuestClusterSpec| s.version = "v1.35.0".into())]
 #[case::one_pool(10, |s: &mut GuestClusterSpec| s.workers[0].machine.cpu = 2)]

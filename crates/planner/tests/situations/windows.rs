@@ -394,7 +394,7 @@ fn edit_with_a_missing_file_is_reported_and_not_promoted() {
 
 #[test]
 fn an_invalid_edit_does_not_outlast_a_take_back() {
-    let mut world = outdated(weekly().with(|spec| spec.deletion.protected = true));
+    let mut world = outdated(weekly().with(|spec| spec.deletion.protected = Some(true)));
     let before = instances(&world);
     world.delete_cluster();
     // A new pool does not wait, but its correction would.
@@ -405,7 +405,7 @@ fn an_invalid_edit_does_not_outlast_a_take_back() {
         cluster.spec.workers.push(pool);
     });
     world.run_until(5, |_, _| false);
-    world.edit(|cluster| cluster.spec.deletion.protected = false);
+    world.edit(|cluster| cluster.spec.deletion.protected = Some(false));
     world.step(Step::Orphan);
     until(&mut world, |world| world.log().contains("created again"));
     world.edit(|cluster| cluster.spec.workers[1].node = from_value(json!({})).unwrap());

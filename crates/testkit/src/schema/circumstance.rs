@@ -187,7 +187,7 @@ impl Run {
 
     fn orphan(&mut self, world: &mut World, edit: &Edit) {
         world.edit(|cluster| {
-            (cluster.spec.paused, cluster.spec.deletion.protected) = (false, false);
+            (cluster.spec.paused, cluster.spec.deletion.protected) = (false, Some(false));
         });
         world.step(Step::Orphan);
         let is_new = world.run_until(10, |world, _| {

@@ -118,7 +118,7 @@ impl World {
         else {
             return true;
         };
-        if cluster.metadata.deletion_timestamp.is_some() && !cluster.spec.deletion.protected {
+        if cluster.metadata.deletion_timestamp.is_some() && !cluster.is_protected() {
             return true;
         }
         let rollout = self.fleet_rollout.as_deref();

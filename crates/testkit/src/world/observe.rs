@@ -145,8 +145,7 @@ impl World {
             return false;
         };
         let serves = |(name, vm): (&String, &Vm)| vm.ready && role_of(name) == Role::ControlPlane;
-        let deleting =
-            cluster.metadata.deletion_timestamp.is_some() && !cluster.spec.deletion.protected;
+        let deleting = cluster.metadata.deletion_timestamp.is_some() && !cluster.is_protected();
         !deleting && (self.status().initialised || self.objects.vms.iter().any(serves))
     }
 

@@ -18,7 +18,7 @@ impl World {
         let cluster = self
             .cluster
             .as_mut()
-            .filter(|cluster| !cluster.spec.deletion.protected);
+            .filter(|cluster| !cluster.is_protected());
         if let Some(finalizers) = cluster.and_then(|cluster| cluster.metadata.finalizers.as_mut()) {
             finalizers.push("orphan".to_owned());
             self.delete_cluster();

@@ -20,7 +20,6 @@ const ALL_FEATURES: &[&str] = &[
     "dashboards.enabled=true",
     "prometheusRule.enabled=true",
     "prometheusRule.labels.release=prometheus",
-    "admission.guests=Audit",
     "capkProvider.enabled=true",
     "podAntiAffinity=preferred",
     "infra.podCIDRs={10.244.0.0/16,fd00::/48}",
@@ -38,7 +37,7 @@ const INVALID_VALUES: &[&str] = &[
     "infra.podCIDRs={10.244.0.0}",
     "replica=3",
     "backup.proxy=http://user:password@proxy.example.com:3128",
-    "admission.guests=Warn",
+    "admission.guests=Audit",
     "prometheusRule.labels.release=1",
     "prometheusRule.objectives.guest-api=99.9",
 ];

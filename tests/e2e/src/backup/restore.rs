@@ -13,7 +13,7 @@ use super::schedule::ensure_fails;
 use super::{guest, storage};
 use crate::cluster::{Cluster, READY_TIMEOUT};
 use crate::env::TestEnv;
-use crate::kubectl::kubectl;
+use crate::kubectl::{discard, kubectl};
 use crate::wait::until;
 
 const MARKER: &str = "restore-marker";
@@ -74,8 +74,7 @@ pub async fn restore_from_bucket(env: &TestEnv) -> Result<()> {
     back_up(cluster, storage::s3(cluster, &server).await?, "offsite").await?;
     let revision = write_marker(cluster, "lost").await?;
     cluster.delete().await?;
-    env.kubectl(&["delete", "namespace", cluster.namespace])
-        .await?;
+    discard(env, &format!("namespace {}", cluster.namespace)).await?;
 
     cluster.create_namespace().await?;
     // Takes the address that the load balancer would otherwise hand out again.
@@ -133,14 +132,10 @@ pub async fn restore_from_member(env: &TestEnv) -> Result<()> {
     let (survivor, lost) = lose_quorum(cluster).await?;
     for machine in lost {
         let disks = [names::root_disk(&machine), names::etcd_disk(&machine)];
-        env.kubectl(&[
-            "-n",
-            cluster.namespace,
-            "delete",
-            "dv",
-            &disks[0],
-            &disks[1],
-        ])
+        discard(
+            env,
+            &format!("-n {} dv {}", cluster.namespace, disks.join(" ")),
+        )
         .await?;
     }
     let evict = async {

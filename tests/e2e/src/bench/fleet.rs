@@ -95,6 +95,7 @@ pub(super) fn manifest(namespace: &str, name: &str) -> Value {
         "spec": {
             "version": "v1.36.3",
             "image": { "registry": image() },
+            "deletion": { "protected": false },
             "controlPlane": {
                 "replicas": 1,
                 "machine": { "cpu": 2, "memory": "2Gi" },

@@ -10,6 +10,7 @@ use super::{Results, phases};
 use crate::audit::Mark;
 use crate::cluster::Cluster;
 use crate::env::TestEnv;
+use crate::kubectl::allow_data_loss;
 use crate::prober::Prober;
 use crate::wait::until;
 
@@ -73,6 +74,7 @@ impl Samples {
     async fn remediate(&mut self, cluster: &Cluster<'_>) -> anyhow::Result<()> {
         let before: BTreeSet<String> = cluster.vms().await?.into_keys().collect();
         let leader = cluster.etcd_leader().await?;
+        allow_data_loss(cluster.env, &format!("-n {NAMESPACE} vm {leader}")).await?;
         let (started, mark) = (Instant::now(), Mark::now(cluster.env)?);
         let arguments = ["-n", NAMESPACE, "delete", "vm", &leader, "--wait=false"];
         cluster.env.kubectl(&arguments).await?;

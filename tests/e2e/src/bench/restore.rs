@@ -13,6 +13,7 @@ use crate::backup::restore::{back_up, restore, wait_for_phase};
 use crate::backup::storage;
 use crate::cluster::{Cluster, READY_TIMEOUT};
 use crate::env::TestEnv;
+use crate::kubectl::discard;
 use crate::wait::until;
 
 const ETCDCTL: &str =
@@ -52,8 +53,7 @@ pub async fn run(env: &TestEnv, results: &mut Results, rounds: usize) -> Result<
             verify.push(verifying);
             stop.push(stopping);
             cluster.delete().await?;
-            env.kubectl(&["delete", "namespace", cluster.namespace])
-                .await?;
+            discard(env, &format!("namespace {}", cluster.namespace)).await?;
         }
         results.add_median(&format!("restore_{size}mib_seconds"), &ours);
         results.add_median(&format!("restore_{size}mib_verify_seconds"), &verify);

@@ -13,7 +13,7 @@ use crate::cluster::Cluster;
 use crate::day_two::ensure_refused;
 use crate::day_two::rotation::{step, with_served_chain};
 use crate::env::TestEnv;
-use crate::kubectl::{apply, kubectl};
+use crate::kubectl::{apply, discard, kubectl};
 use crate::prober::Prober;
 use crate::wait::until;
 
@@ -65,7 +65,7 @@ pub async fn move_in_for_good(env: &TestEnv) -> Result<()> {
     env.plugin(&["export", NAME, "-n", NAME, "--to-namespace", "move-out"])
         .await?;
     cluster.delete().await?;
-    kubectl(env, "delete guestclusterclass/move namespace/move").await?;
+    discard(env, "guestclusterclass/move namespace/move").await?;
     first.and(second)
 }
 

@@ -11,6 +11,7 @@ use serde_json::json;
 use super::adoption::create_and_adopt;
 use crate::cluster::Cluster;
 use crate::env::TestEnv;
+use crate::kubectl::allow_data_loss;
 use crate::lifecycle::drain::drain;
 use crate::lifecycle::operator;
 use crate::lifecycle::remediation::{FAST_REMEDIATION, wait_until_replaced};
@@ -31,6 +32,7 @@ pub async fn replace_adopted_machines(env: &TestEnv) -> anyhow::Result<()> {
     operator::set_flags(env, &[FAST_REMEDIATION]).await?;
     for (kind, what) in [("vm", "was deleted"), ("vmi", "was restarted")] {
         let machine = adopted_member(&cluster).await?;
+        allow_data_loss(env, &format!("-n {} vm {machine}", cluster.namespace)).await?;
         let started = Instant::now();
         let delete = ["-n", cluster.namespace, "delete", kind, &machine];
         env.kubectl(&[&delete[..], &["--timeout=120s"]].concat())

@@ -8,6 +8,7 @@ use kube::api::DeleteParams;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
+use crate::kubectl::allow_data_loss;
 use crate::wait::until;
 
 /// Timeout of one operation, including faults. A restore restarts the operator over 30 times.
@@ -113,6 +114,7 @@ impl Operation {
                     "image": { "registry": "registry.local/guest/node:v1.36.3" },
                     "controlPlane": { "replicas": 1, "machine": machine("2Gi") },
                     "workers": worker("2Gi"),
+                    "deletion": { "protected": false },
                 });
                 let document = json!({
                     "apiVersion": "guestcluster.dev/v1alpha1",
@@ -180,6 +182,11 @@ async fn delete_vm(cluster: &Cluster<'_>) -> anyhow::Result<()> {
     let victim = machines.last().cloned().unwrap_or_default();
     let vms = cluster.vms().await?;
     let before = vms.get(&victim).and_then(kube::ResourceExt::uid);
+    allow_data_loss(
+        cluster.env,
+        &format!("-n {} vm {victim}", cluster.namespace),
+    )
+    .await?;
     let vm = [
         "-n",
         cluster.namespace,

@@ -14,15 +14,16 @@ use crate::wait::until;
 /// Kinds to check for leftovers.
 const KINDS: &str = "vm,vmi,dv,pvc,secret,service,endpointslice,pod,migrationpolicy";
 
-/// Deletion protection blocks deleting both the cluster and its namespace.
+/// By default, a Production guest cannot be deleted, nor can its namespace, VMs or disks.
 pub async fn deletion_protection(env: &TestEnv) -> anyhow::Result<()> {
-    let protect = |on: bool| json!({ "spec": { "deletion": { "protected": on } } }).to_string();
+    let protect =
+        |on: Option<bool>| json!({ "spec": { "deletion": { "protected": on } } }).to_string();
     let patch = |patch: String| async move {
         let patch = ["patch", "guestcluster", PROD, "--type=merge", "-p", &patch];
         env.kubectl(&[&["-n", TENANT][..], &patch[..]].concat())
             .await
     };
-    patch(protect(true)).await?;
+    patch(protect(None)).await?;
     let cluster = env
         .kubectl(&["-n", TENANT, "delete", "guestcluster", PROD, "--wait=false"])
         .await;
@@ -36,7 +37,14 @@ pub async fn deletion_protection(env: &TestEnv) -> anyhow::Result<()> {
         },
     )
     .await;
-    patch(protect(false)).await?;
+    let all = ["-n", TENANT, "delete", "vm,dv", "--all", "--dry-run=server"];
+    let machines = env.kubectl(&all).await.err();
+    patch(protect(Some(false))).await?;
+    let refusal = format!("{:#}", machines.context("the VMs could be deleted")?);
+    for kind in ["VirtualMachine", "DataVolume"] {
+        let expected = format!("deleting {kind} {PROD}-cp-");
+        anyhow::ensure!(refusal.contains(&expected), "{refusal}");
+    }
     let errors = [cluster.err(), Some(namespace?)];
     for error in errors {
         let error = error.context("the deletion was accepted")?.to_string();

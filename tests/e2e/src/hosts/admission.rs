@@ -26,7 +26,7 @@ const LEGACY_NAMESPACE: &str = "admission-later";
 const VIRT_CONTROLLER: &str = "system:serviceaccount:kubevirt:kubevirt-controller";
 
 /// Each rule rejects a VM that violates only that rule, and every VM that the operator renders
-/// passes. Audit mode only warns.
+/// passes. A site can turn the policies off.
 pub async fn admission_policies(env: &TestEnv) -> anyhow::Result<()> {
     Cluster::new(env, NAMESPACE, "g").create_namespace().await?;
     check_policy_types(env).await?;
@@ -52,7 +52,7 @@ pub async fn admission_policies(env: &TestEnv) -> anyhow::Result<()> {
     }
     anyhow::ensure!(failures.is_empty(), "{failures:#?}");
     check_vmi_exemption(env).await?;
-    check_audit_mode(env, bad).await
+    check_off(env, bad).await
 }
 
 async fn create(
@@ -103,18 +103,15 @@ async fn check_vmi_exemption(env: &TestEnv) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// With `admission.guests: Audit`, the message becomes a warning.
-async fn check_audit_mode(env: &TestEnv, bad: &cases::Rejected) -> anyhow::Result<()> {
-    set_mode(env, "Audit").await?;
-    let warned = until("the policies only warn", POLICY_TIMEOUT, || async {
-        create(env, NAMESPACE, &bad.document, &[]).await?;
-        let strictly = ["--warnings-as-errors"];
-        let warning = create(env, NAMESPACE, &bad.document, &strictly).await.err();
-        Ok(warning.filter(|warning| warning.to_string().contains(&bad.expected)))
+/// With `admission.guests: Off`, a bad VM is admitted.
+async fn check_off(env: &TestEnv, bad: &cases::Rejected) -> anyhow::Result<()> {
+    set_mode(env, "Off").await?;
+    let admitted = until("the policies are off", POLICY_TIMEOUT, || async {
+        create(env, NAMESPACE, &bad.document, &[]).await.map(Some)
     })
     .await;
     set_mode(env, "Enforce").await?;
-    warned?;
+    admitted?;
     until(
         "the policies are enforced again",
         POLICY_TIMEOUT,

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{Vm, poll};
 use crate::backup::storage;
 use crate::env::TestEnv;
-use crate::kubectl::kubectl;
+use crate::kubectl::{discard, kubectl};
 use crate::services::volumes::restore::script_pod;
 
 const NAME: &str = "data";
@@ -121,7 +121,7 @@ pub async fn deletion_keeps_only_the_backup(env: &TestEnv) -> Result<()> {
     kubectl(env, &format!("-n {namespace} {expire}")).await?;
     wait_for_count(&vm, "gcb,volumesnapshots,volumesnapshotcontents", 0).await?;
     let storage = "pvc/backups secret/backup-key";
-    kubectl(env, &format!("-n {namespace} delete {storage}"))
+    discard(env, &format!("-n {namespace} {storage}"))
         .await
         .map(drop)
 }

@@ -9,6 +9,7 @@ use super::LIFE;
 use super::faults::healthy_cluster;
 use crate::cluster::Cluster;
 use crate::env::TestEnv;
+use crate::kubectl::allow_data_loss;
 use crate::wait::until;
 
 /// Shortens the wait before remediation.
@@ -84,6 +85,7 @@ pub async fn replace_deleted_vms(env: &TestEnv) -> anyhow::Result<()> {
         let machine = machines
             .find(|name| name.contains(role))
             .context("no machine")?;
+        allow_data_loss(env, &format!("-n {LIFE} vm {machine}")).await?;
         let arguments = ["-n", LIFE, "delete", "vm", &machine, "--timeout=120s"];
         env.kubectl(&arguments).await?;
         wait_until_replaced(&cluster, &machine).await?;

@@ -78,7 +78,7 @@ impl Tenant {
 }
 
 fn spec(workers: u32, machine: &Value) -> Value {
-    json!({ "classRef": { "name": CLASS }, "workers": [{ "name": "w", "replicas": workers, "machine": machine }] })
+    json!({ "classRef": { "name": CLASS }, "deletion": { "protected": false }, "workers": [{ "name": "w", "replicas": workers, "machine": machine }] })
 }
 
 pub(super) async fn class_bounds_and_quota(env: &TestEnv) -> Result<()> {

@@ -18,7 +18,7 @@ use super::classes::{apply_class, object};
 use crate::backup::storage;
 use crate::cluster::Cluster;
 use crate::env::TestEnv;
-use crate::kubectl::kubectl;
+use crate::kubectl::{discard, kubectl};
 use crate::wait::until;
 
 const NAMESPACE: &str = "gameday";
@@ -114,9 +114,9 @@ pub async fn interrupted_gameday_cleans_up(env: &TestEnv) -> Result<()> {
     .await?;
     run.interrupt(env).await?;
     run.finish(false, &["Passed", "Skipped", "Passed"]).await?;
-    kubectl(
+    discard(
         env,
-        &format!("-n {NAMESPACE} delete pvc/backups secret/backup-key"),
+        &format!("-n {NAMESPACE} pvc/backups secret/backup-key"),
     )
     .await?;
     ensure_clean(env).await
@@ -139,8 +139,8 @@ pub async fn gameday_with_class(env: &TestEnv) -> Result<()> {
     let report = run.finish(true, &["Passed"; 4]).await;
     kubectl(env, &format!("{annotate}-")).await?;
     report?;
-    let line = format!("-n {NAMESPACE} delete gcc/{NAMESPACE} pvc/backups secret/backup-key");
-    kubectl(env, &line).await?;
+    let line = format!("-n {NAMESPACE} gcc/{NAMESPACE} pvc/backups secret/backup-key");
+    discard(env, &line).await?;
     ensure_clean(env).await
 }
 

@@ -28,7 +28,7 @@ pub(super) async fn rollout_stops_at_bad_canary(env: &TestEnv) -> Result<()> {
     )
     .await?;
     apply_class(env, NAME, &json!({})).await?;
-    let spec = json!({ "classRef": { "name": NAME } });
+    let spec = json!({ "classRef": { "name": NAME }, "deletion": { "protected": false } });
     let guests: Vec<_> = (0..GUESTS)
         .map(|n| object("GuestCluster", &format!("g{n:02}"), &spec))
         .collect();

@@ -8,7 +8,7 @@ use super::Sequence;
 use crate::backup::storage::KEY;
 use crate::cluster::merge;
 use crate::env::TestEnv;
-use crate::kubectl::{apply, kubectl};
+use crate::kubectl::{allow_data_loss, apply, kubectl};
 
 /// The classes' bound on a worker's CPUs.
 pub const MAX_CPU: u64 = 2;
@@ -85,6 +85,7 @@ pub fn prune(guest: &GuestCluster) -> Option<bool> {
 pub fn guest(env: &TestEnv, schedule: &str) -> Value {
     let mut spec = json!({
         "version": VERSION, "image": image(env, VERSION), "workers": workers(1, 1), "addons": addons(Some(true)),
+        "deletion": { "protected": false },
     });
     merge(&mut spec, &template(schedule));
     spec
@@ -169,6 +170,12 @@ impl Sequence<'_> {
             self.patch(&json!({ "paused": false })).await?;
         }
         let ([a, b], namespace) = (self.classes(), self.guest.namespace);
+        if kubectl(self.guest.env, &format!("get ns {namespace}"))
+            .await
+            .is_ok()
+        {
+            allow_data_loss(self.guest.env, &format!("ns {namespace}")).await?;
+        }
         let line = format!(
             "delete --wait=false --ignore-not-found ns/{namespace} gcr/{a} gcr/{b} gcc/{a} gcc/{b}"
         );

@@ -12,7 +12,7 @@ use crate::backup::{restore, storage};
 use crate::cluster::{Cluster, merge};
 use crate::env::{SYSTEM, TestEnv};
 use crate::hosts::masquerade::{check_pod_network, migratable_spec};
-use crate::kubectl::{apply, kubectl};
+use crate::kubectl::{apply, discard, kubectl};
 use crate::wait::until;
 
 const API: u16 = 6443;
@@ -225,7 +225,7 @@ pub(super) async fn operate_isolated_guest(env: &TestEnv) -> Result<()> {
     guest.delete().await?;
     let left = kubectl(env, "-n isolated get networkpolicy -o name").await?;
     ensure!(left.is_empty(), "{left}");
-    kubectl(env, "delete namespace isolated").await.map(drop)
+    discard(env, "namespace isolated").await.map(drop)
 }
 
 async fn migrate(guest: &Cluster<'_>, machine: &str) -> Result<()> {

@@ -25,9 +25,9 @@ pub fn schema(crd: &Value) -> &Value {
     &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
 }
 
-/// Returns a minimal GuestCluster after a merge patch of its spec.
+/// Returns a minimal, unprotected GuestCluster after a merge patch of its spec.
 pub fn guest(name: &str, patch: &Value) -> Value {
-    let mut spec = json!({ "version": "v1.36.3", "image": { "pvc": { "name": "image" } } });
+    let mut spec = json!({ "version": "v1.36.3", "image": { "pvc": { "name": "image" } }, "deletion": { "protected": false } });
     json_patch::merge(&mut spec, patch);
     json!({ "apiVersion": "guestcluster.dev/v1alpha1", "kind": "GuestCluster", "metadata": { "name": name }, "spec": spec })
 }
@@ -111,7 +111,20 @@ impl Cluster {
         self.run("kubectl", arguments, "")
     }
 
+    /// Runs the command that a refusal gives.
+    pub fn follow(&self, refusal: &str) {
+        let command = refusal.split("run: kubectl ").nth(1).unwrap();
+        let command = command.split(": ").next().unwrap();
+        self.kubectl(&command.replace('\'', ""));
+    }
+
     pub fn run(&self, tool: &str, arguments: &str, input: &str) -> String {
+        let output = self.try_run(tool, arguments, input);
+        output.unwrap_or_else(|error| panic!("{tool} {arguments}: {error}"))
+    }
+
+    /// Returns stdout, or stderr if the tool fails.
+    pub fn try_run(&self, tool: &str, arguments: &str, input: &str) -> Result<String, String> {
         let kubeconfig = self.0.kubeconfig();
         let mut child = Command::new(tools().join(tool))
             .args(arguments.split(' '))
@@ -120,6 +133,7 @@ impl Cluster {
             .env("KUBECONFIG", kubeconfig)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
             .spawn()
             .unwrap();
         child
@@ -129,8 +143,11 @@ impl Cluster {
             .write_all(input.as_bytes())
             .unwrap();
         let output = child.wait_with_output().unwrap();
-        assert!(output.status.success(), "{tool} {arguments}");
-        String::from_utf8(output.stdout).unwrap()
+        if output.status.success() {
+            Ok(String::from_utf8(output.stdout).unwrap())
+        } else {
+            Err(String::from_utf8(output.stderr).unwrap())
+        }
     }
 
     pub fn admin(&self) -> User {

@@ -1,29 +1,41 @@
-//! Deletions and take-backs that lose data get a warning, or are refused on request.
+//! Deletions and take-backs that lose data are refused by default.
 
 use guestcluster_api::labels;
 use serde_json::{Value, json};
 
-use crate::admission::cluster::{Cluster, GUESTS, User, assert_response, eventually, guest};
+use crate::admission::cluster::{
+    Cluster, GUESTS, Response, User, assert_response, eventually, guest,
+};
 use crate::admission::least_privilege::OPERATOR;
 use crate::admission::volumes::schemaless_crd;
 
 const ALLOW: &str = "guestcluster.dev/allow-data-loss";
-const NAMESPACE: &str = "/api/v1/namespaces/tenant-a";
+pub const NAMESPACE: &str = "/api/v1/namespaces/tenant-a";
 const SECRETS: &str = "/api/v1/namespaces/tenant-a/secrets";
 const CLAIMS: &str = "/api/v1/namespaces/tenant-a/persistentvolumeclaims";
 const DISKS: &str = "/apis/cdi.kubevirt.io/v1beta1/namespaces/tenant-a/datavolumes";
+const SNAPSHOTS: &str = "/apis/snapshot.storage.k8s.io/v1/namespaces/tenant-a/volumesnapshots";
 const VMS: &str = "/apis/kubevirt.io/v1/namespaces/default/virtualmachines";
 const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+
+fn secret(labels: &Value, key: &str) -> Value {
+    json!({ "metadata": { "labels": labels }, "stringData": { key: "x" } })
+}
+
+fn claim(labels: &Value) -> Value {
+    let resources = json!({ "requests": { "storage": "1Gi" } });
+    json!({ "metadata": { "labels": labels }, "spec": { "accessModes": ["ReadWriteOnce"], "resources": resources } })
+}
+
+fn disk(purpose: &str) -> Value {
+    json!({ "apiVersion": "cdi.kubevirt.io/v1beta1", "kind": "DataVolume", "metadata": { "labels": { labels::DISK: purpose } } })
+}
 
 /// Returns what each deletion loses, with the object's collection and content.
 fn objects() -> Vec<(&'static str, &'static str, Value)> {
     let backups = json!({ labels::BACKUP_STORAGE: "true" });
-    let secret = |labels: &Value, key: &str| json!({ "metadata": { "labels": labels }, "stringData": { key: "x" } });
-    let claim = |labels: &Value| {
-        let resources = json!({ "requests": { "storage": "1Gi" } });
-        json!({ "metadata": { "labels": labels }, "spec": { "accessModes": ["ReadWriteOnce"], "resources": resources } })
-    };
-    let disk = |purpose: &str| json!({ "apiVersion": "cdi.kubevirt.io/v1beta1", "kind": "DataVolume", "metadata": { "labels": { labels::DISK: purpose } } });
+    let snapshot = json!({ "apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshot", "metadata": { "labels": { labels::DISK: labels::DISK_BACKUP } } });
+    let member = json!({ "labels": { labels::MACHINE: "o", labels::ROLE: "control-plane" } });
     let vm = |metadata: Value| json!({ "apiVersion": "kubevirt.io/v1", "kind": "VirtualMachine", "metadata": metadata });
     let authority = json!({ labels::SECRET: labels::secret_purpose::AUTHORITY });
     let of_game_day = json!({ labels::BACKUP_STORAGE: "true", labels::GAMEDAY: "g" });
@@ -55,17 +67,51 @@ fn objects() -> Vec<(&'static str, &'static str, Value)> {
         ("ok", DISKS, disk(labels::DISK_GOLDEN)),
         ("of its machine", VMS, vm(unmanaged)),
         ("of its machine", VMS, vm(adopted)),
+        ("of its machine", VMS, vm(member)),
         ("ok", VMS, vm(json!({}))),
+        (
+            "of a guest",
+            CLAIMS,
+            claim(&json!({ labels::RETAINED: "true" })),
+        ),
+        ("of a guest", SNAPSHOTS, snapshot),
     ]
 }
 
-async fn check_deletion(admin: &User, path: &str, expected: &str) {
+/// Installs the chart with its defaults, and the CRDs of the kinds that it guards.
+pub async fn start() -> Cluster {
+    let cluster = Cluster::start(&[]).await;
+    for (group, version, kind) in [
+        ("cdi.kubevirt.io", "v1beta1", "DataVolume"),
+        ("kubevirt.io", "v1", "VirtualMachine"),
+        ("snapshot.storage.k8s.io", "v1", "VolumeSnapshot"),
+        ("cluster.x-k8s.io", "v1beta2", "Cluster"),
+    ] {
+        cluster.apply(&schemaless_crd(group, version, kind));
+    }
+    cluster.install_chart("admission.enabled=true").await;
+    // An error in the CEL then cannot pass for an admission.
+    let policies = cluster.kubectl("get validatingadmissionpolicy -o name");
+    cluster.kubectl(&format!(
+        r#"patch {} -p {{"spec":{{"failurePolicy":"Fail"}}}}"#,
+        policies.trim().replace('\n', " ")
+    ));
+    cluster
+}
+
+pub async fn dry_delete(user: &User, path: &str) -> Response {
     let options = json!({ "dryRun": ["All"] });
-    let delete = async || admin.send("DELETE", path, &options).await;
-    eventually(expected, delete).await;
-    let allow = json!({ "metadata": { "annotations": { ALLOW: "true" } } });
-    admin.send("PATCH", path, &allow).await.unwrap();
-    assert_response(delete().await, "ok", &json!(path));
+    user.send("DELETE", path, &options).await
+}
+
+/// Also checks that the command in a refusal lifts it.
+async fn check_deletion(cluster: &Cluster, path: &str, expected: &str) {
+    let admin = &cluster.admin();
+    eventually(expected, async || dry_delete(admin, path).await).await;
+    if let Err(refusal) = dry_delete(admin, path).await {
+        cluster.follow(&refusal);
+    }
+    assert_response(dry_delete(admin, path).await, "ok", &json!(path));
 }
 
 /// Returns the warnings of a request that must succeed, as an error for [`eventually`] to match.
@@ -75,38 +121,129 @@ async fn warnings(admin: &User, method: &str, path: &str, body: &Value) -> Resul
 
 #[tokio::test]
 #[ignore = "needs tools"]
-async fn deleting_the_only_copy_warns_or_is_refused() {
-    let cluster = Cluster::start(&[]).await;
-    cluster.apply(&schemaless_crd("cdi.kubevirt.io", "v1beta1", "DataVolume"));
-    cluster.apply(&schemaless_crd("kubevirt.io", "v1", "VirtualMachine"));
-    cluster.install_chart("admission.enabled=true").await;
-    let (admin, dry_run) = (&cluster.admin(), json!({ "dryRun": ["All"] }));
-    let delete = async || warnings(admin, "DELETE", NAMESPACE, &dry_run).await;
-    eventually("deleting Namespace tenant-a loses any guests", delete).await;
-    class_edits_warn(&cluster).await;
-
-    cluster.install_chart("admission.deletions=Enforce").await;
-    // An error in the CEL then cannot pass for an admission.
-    for policy in ["only-copy", "only-copy-backup-key", "only-copy-take-back"] {
-        cluster.kubectl(&format!(
-            r#"patch validatingadmissionpolicy guestcluster-operator-{policy} -p {{"spec":{{"failurePolicy":"Fail"}}}}"#
-        ));
-    }
+async fn deleting_the_only_copy_is_refused() {
+    let cluster = &start().await;
+    let admin = &cluster.admin();
     take_back_needs_every_pool(admin).await;
     rotation_keeps_the_old_key(admin).await;
-    check_deletion(admin, NAMESPACE, ALLOW).await;
+    cluster_api_gets_no_ca(admin).await;
     let crd = format!("{CRDS}/guestclusters.guestcluster.dev");
-    check_deletion(admin, &crd, "every guest").await;
-    check_deletion(admin, &format!("{CRDS}/datavolumes.cdi.kubevirt.io"), "ok").await;
+    check_deletion(cluster, &crd, "every guest").await;
+    check_deletion(
+        cluster,
+        &format!("{CRDS}/datavolumes.cdi.kubevirt.io"),
+        "ok",
+    )
+    .await;
     for (number, (expected, collection, mut object)) in objects().into_iter().enumerate() {
         object["metadata"]["name"] = json!(format!("o{number}"));
         admin.send("POST", collection, &object).await.unwrap();
         let path = format!("{collection}/o{number}");
         if [SECRETS, DISKS].contains(&collection) {
-            let response = cluster.user(OPERATOR).send("DELETE", &path, &dry_run).await;
-            assert_response(response, "ok", &object);
+            assert_response(
+                dry_delete(&cluster.user(OPERATOR), &path).await,
+                "ok",
+                &object,
+            );
         }
-        check_deletion(admin, &path, expected).await;
+        check_deletion(cluster, &path, expected).await;
+    }
+}
+
+fn with(mut object: Value, key: &str, value: Value) -> Value {
+    object["metadata"][key] = value;
+    object
+}
+
+/// Returns why each object keeps its namespace, with its collection.
+fn contents() -> Vec<(&'static str, &'static str, Value)> {
+    let backups = json!({ labels::BACKUP_STORAGE: "true" });
+    let ca = secret(
+        &json!({ labels::SECRET: labels::secret_purpose::AUTHORITY }),
+        "tls.key",
+    );
+    let volume = |annotations| with(disk(labels::DISK_VOLUME), "annotations", annotations);
+    let owner = json!([{ "apiVersion": "guestcluster.dev/v1alpha1", "kind": "GuestCluster", "name": "g", "uid": "u" }]);
+    vec![
+        ("ok", GUESTS, guest("", &json!({}))),
+        ("ok", SECRETS, with(ca.clone(), "ownerReferences", owner)),
+        ("ok", SECRETS, secret(&backups, "secretKey")),
+        ("ok", CLAIMS, claim(&json!({ labels::DISK: "etcd" }))),
+        (
+            "ok",
+            DISKS,
+            volume(json!({ labels::RECLAIM_POLICY: "Delete" })),
+        ),
+        (
+            "to be retained",
+            GUESTS,
+            guest("", &json!({ "deletion": { "disks": "Retain" } })),
+        ),
+        ("an orphaned guest", SECRETS, ca),
+        ("a backup key", SECRETS, secret(&backups, "identity")),
+        ("holds backups", CLAIMS, claim(&backups)),
+        (
+            "a retained disk",
+            CLAIMS,
+            claim(&json!({ labels::RETAINED: "true" })),
+        ),
+        (
+            "a retained volume",
+            DISKS,
+            volume(json!({ labels::RETAINED: "true" })),
+        ),
+        (
+            "a retained volume",
+            DISKS,
+            volume(json!({ labels::RECLAIM_POLICY: "Retain" })),
+        ),
+    ]
+}
+
+#[tokio::test]
+#[ignore = "needs tools"]
+async fn a_namespace_stays_only_for_what_is_meant_to_last() {
+    let cluster = &start().await;
+    let admin = &cluster.admin();
+    let allow = json!({ "metadata": { "annotations": { ALLOW: "true" } } });
+    for (number, (expected, collection, object)) in contents().into_iter().enumerate() {
+        let object = with(object, "name", json!(format!("o{number}")));
+        admin.send("POST", collection, &object).await.unwrap();
+        eventually(expected, async || dry_delete(admin, NAMESPACE).await).await;
+        if expected != "ok" {
+            let path = format!("{collection}/o{number}");
+            admin.send("PATCH", &path, &allow).await.unwrap();
+            eventually("ok", async || dry_delete(admin, NAMESPACE).await).await;
+        }
+    }
+    // A full uninstall and a new install.
+    cluster.kubectl("delete validatingadmissionpolicy,validatingadmissionpolicybinding --all");
+    let crd = format!("{CRDS}/guestclusters.guestcluster.dev");
+    eventually("ok", async || dry_delete(admin, &crd).await).await;
+    cluster.install_chart("admission.enabled=true").await;
+    eventually("every guest", async || dry_delete(admin, &crd).await).await;
+    let backups = json!({ labels::BACKUP_STORAGE: "true" });
+    let last = with(secret(&backups, "identity"), "name", json!("last"));
+    admin.send("POST", SECRETS, &last).await.unwrap();
+    check_deletion(cluster, NAMESPACE, "Secret last").await;
+}
+
+async fn cluster_api_gets_no_ca(admin: &User) {
+    let labels =
+        json!({ labels::SECRET: labels::secret_purpose::AUTHORITY, labels::CLUSTER: "old" });
+    let ca = json!({ "metadata": { "name": "old-ca", "labels": labels } });
+    admin.send("POST", SECRETS, &ca).await.unwrap();
+    let clusters = "/apis/cluster.x-k8s.io/v1beta2/namespaces/tenant-a/clusters";
+    let paused = |by: &str| json!({ "cluster.x-k8s.io/paused": by });
+    for (expected, name, annotations) in [
+        ("take over the CAs", "old", json!({})),
+        ("take over the CAs", "old", paused("true")),
+        ("ok", "old", paused("kubectl-guestcluster-adopt")),
+        ("ok", "other", json!({})),
+    ] {
+        let metadata = json!({ "name": name, "annotations": annotations });
+        let object = json!({ "apiVersion": "cluster.x-k8s.io/v1beta2", "kind": "Cluster", "metadata": metadata });
+        eventually(expected, async || admin.dry_run(clusters, &object).await).await;
     }
 }
 
@@ -162,7 +299,10 @@ async fn take_back_needs_every_pool(admin: &User) {
     }
 }
 
-async fn class_edits_warn(cluster: &Cluster) {
+#[tokio::test]
+#[ignore = "needs tools"]
+async fn class_edits_warn() {
+    let cluster = start().await;
     let (admin, classes) = (
         &cluster.admin(),
         "/apis/guestcluster.dev/v1alpha1/guestclusterclasses",

@@ -1,5 +1,6 @@
 //! Settings that only an administrator may choose.
 
+use guestcluster_api::labels;
 use guestcluster_envtest::tools;
 use serde_json::json;
 
@@ -27,7 +28,21 @@ above 1Gi | maintenance: {migration: {bandwidthPerMigration: 100Gi}}
 below 24h | controlPlane: {certificateValidityPeriod: 2m}
 disk as an image | image: {pvc: {name: other-cp-1-root}}
 disk as an image | image: {pvc: {name: other-general-12-data-db, namespace: tenant-a}}
-ok | image: {pvc: {name: ubuntu-2404-root}}";
+ok | image: {pvc: {name: ubuntu-2404-root}}
+annotation external-dns | controlPlane: {endpoint: {annotations: {external-dns.alpha.kubernetes.io/hostname: bank.example.com}}}
+annotation metallb.io/allow | controlPlane: {endpoint: {annotations: {metallb.io/allow-shared-ip: other}}}
+annotation lb-example | controlPlane: {endpoint: {annotations: {lb-example.com/a: b}}}
+ok | controlPlane: {endpoint: {annotations: {lb.example.com/a: b, team: a}}}
+annotation teams | controlPlane: {endpoint: {annotations: {teams: a}}}
+ok | controlPlane: {endpoint: {annotations: {metallb.io/loadBalancerIPs: 192.0.2.1}}}
+ok | controlPlane: {endpoint: {annotations: {kube-vip.io/loadbalancerIPs: '192.0.2.11, 192.0.2.100'}}}
+annotation metallb.io/load | controlPlane: {endpoint: {annotations: {metallb.io/loadBalancerIPs: 192.0.2.12}}}
+annotation lbipam | controlPlane: {endpoint: {annotations: {lbipam.cilium.io/ips: '192.0.2.1,192.0.2.101'}}}
+annotation kube-vip | controlPlane: {endpoint: {annotations: {kube-vip.io/loadbalancerIPs: 198.51.100.1}}}
+annotation kube-vip | controlPlane: {endpoint: {annotations: {kube-vip.io/loadbalancerIPs: '2001:db8::1'}}}
+address or DNS name | pool: {machine: {annotations: {external-dns.alpha.kubernetes.io/hostname: bank.example.com}}}
+address or DNS name | controlPlane: {machine: {annotations: {ovn.kubernetes.io/ip_address: 192.0.2.1}}}
+ok | pool: {machine: {annotations: {example.com/team: a}}}";
 
 #[tokio::test]
 #[ignore = "needs tools"]
@@ -35,6 +50,7 @@ async fn only_administrators_outrank_other_tenants() {
     let cluster = Cluster::start(&[]).await;
     for command in [
         "create priorityclass high --value=1000000000",
+        "annotate namespace tenant-a guestcluster.dev/load-balancer-addresses=oops,192.0.2.1,192.0.2.8/30,192.0.2.20-192.0.2.100,198.51.100.9/24",
         "create priorityclass low --value=1000",
         "create rolebinding tenant -n tenant-a --clusterrole=guestcluster-tenant --user=tenant --user=ops",
         "create clusterrolebinding ops --clusterrole=guestcluster-privileged --user=ops",
@@ -43,7 +59,11 @@ async fn only_administrators_outrank_other_tenants() {
     ] {
         cluster.kubectl(command);
     }
-    cluster.install_chart("capkProvider.enabled=true").await;
+    cluster
+        .install_chart(
+            "capkProvider.enabled=true,loadBalancers.allowedAnnotations={lb.example.com/*,team}",
+        )
+        .await;
     let (admin, tenant, specs) = (cluster.admin(), cluster.user("tenant"), cases(SPECS));
     admin
         .send("POST", GUESTS, &guest("plain", &json!({})))
@@ -95,6 +115,26 @@ async fn only_administrators_outrank_other_tenants() {
         assert_response(tenant.dry_run(GUESTS, &example).await, "ok", &example);
     }
     check_capk(&cluster).await;
+}
+
+#[tokio::test]
+#[ignore = "needs tools"]
+async fn guests_cannot_reach_the_metrics() {
+    let cluster = Cluster::start(&[]).await;
+    cluster.install_chart("networkPolicy.enabled=true").await;
+    let policy =
+        cluster.kubectl("-n guestcluster-system get networkpolicy guestcluster-operator -o json");
+    let policy: serde_json::Value = serde_json::from_str(&policy).unwrap();
+    let except = |key: &str, value: &str| json!({ "matchExpressions": [{ "key": key, "operator": "NotIn", "values": [value] }] });
+    let peer = json!({
+        "namespaceSelector": except(labels::GUESTS_NAMESPACE, "true"),
+        "podSelector": except(labels::KUBEVIRT_APP, labels::KUBEVIRT_LAUNCHER),
+    });
+    let ports = json!([{ "port": "http", "protocol": "TCP" }]);
+    assert_eq!(
+        policy["spec"]["ingress"],
+        json!([{ "from": [peer], "ports": ports }])
+    );
 }
 
 async fn check_capk(cluster: &Cluster) {

@@ -41,7 +41,7 @@ impl Admission<'_> {
         key: &NamespacedName,
         cluster: &InForce,
     ) -> Result<Option<Requeue>, Error> {
-        if cluster.metadata.deletion_timestamp.is_some() && !cluster.spec.deletion.protected {
+        if cluster.metadata.deletion_timestamp.is_some() && !cluster.is_protected() {
             return Ok(None);
         }
         let Some(namespace) = self.stores.namespace_of(cluster) else {

@@ -21,6 +21,8 @@ pub struct Merged {
     pub inherited: Vec<String>,
     /// The namespace of each shared add-on.
     pub addon_namespaces: BTreeMap<String, String>,
+    /// Whether a guest without its own `deletion.protected` is protected.
+    pub protected: bool,
 }
 
 /// Returns the effective spec, or every field that violates the class.
@@ -69,8 +71,11 @@ pub fn merge(
         .into_iter()
         .flatten()
         .filter_map(|addon| addon["name"].as_str());
+    let protected = template["deletion"]["protected"].as_bool();
     Ok(Merged {
+        protected: protected.unwrap_or(spec["profile"] != "Lab"),
         spec: serde_json::from_value(spec)
+            .map(GuestClusterSpec::without_operations)
             .map_err(|error| SpecErrors(vec![format!("the merged spec is invalid: {error}")]))?,
         inherited: merger.inherited,
         addon_namespaces: addons

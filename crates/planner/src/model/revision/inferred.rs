@@ -121,9 +121,7 @@ pub(crate) fn was_in_force(cluster: &GuestCluster, spec: &GuestClusterSpec) -> b
 
 /// Returns `status.specDigest`. It omits what takes effect whichever spec is in force.
 pub(crate) fn digest(spec: &GuestClusterSpec) -> String {
-    let mut spec = spec
-        .clone()
-        .with_operations_of(&GuestClusterSpec::default());
+    let mut spec = spec.clone().without_operations();
     spec.credentials.kubeconfig_generation = 0;
     digest::digest(&serde_json::to_string(&spec).unwrap_or_default(), 32)
 }

@@ -117,6 +117,7 @@ pub(super) async fn apply_guests(env: &TestEnv, guests: Range<usize>) -> anyhow:
             "spec": {
                 "version": "v1.36.3",
                 "image": { "registry": fleet::image() },
+                "deletion": { "protected": false },
                 "controlPlane": { "machine": { "cpu": 2, "memory": "2Gi" } },
                 "workers": [{
                     "name": "general",

@@ -15,7 +15,7 @@ use super::{GameDay, NAMESPACE, ensure_clean, ensure_messages, guest_name, templ
 use crate::backup::storage;
 use crate::cluster::{Cluster, READY_TIMEOUT};
 use crate::env::TestEnv;
-use crate::kubectl::{apply, kubectl};
+use crate::kubectl::{apply, discard, kubectl};
 use crate::platform::classes::object;
 use crate::security::guest_kubectl;
 use crate::services::volumes::restore::install_with_snapshots;
@@ -141,9 +141,9 @@ async fn recreates_with_a_volume(env: &TestEnv) -> Result<()> {
         report = run.finish(true, &["Passed"; 3]) => report,
         failed = act_as_driver(&cluster) => failed,
     };
-    kubectl(
+    discard(
         env,
-        &format!("-n {NAMESPACE} delete pvc/backups secret/backup-key"),
+        &format!("-n {NAMESPACE} pvc/backups secret/backup-key"),
     )
     .await?;
     ensure_messages(&report?, &[("recreate", "and a volume")])?;

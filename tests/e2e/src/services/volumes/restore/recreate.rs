@@ -8,7 +8,7 @@ use super::{CHECKSUMS, CLAIM, TIMEOUT, plug, provision, run, script_pod};
 use crate::backup::{restore, storage};
 use crate::cluster::{Cluster, merge};
 use crate::env::TestEnv;
-use crate::kubectl::kubectl;
+use crate::kubectl::discard;
 use crate::security::guest_kubectl;
 use crate::services::NAMESPACE;
 use crate::services::volumes::{Driver, ensure_denied, set_gates};
@@ -62,7 +62,7 @@ pub(crate) async fn recreate_with_immutable_changes(env: &TestEnv) -> Result<()>
     );
     ensure_changed(cluster).await?;
     set_gates(env, &["CPUManager"]).await?;
-    kubectl(env, &format!("delete namespace {NAMESPACE}"))
+    discard(env, &format!("namespace {NAMESPACE}"))
         .await
         .map(drop)
 }
@@ -78,7 +78,7 @@ async fn recreate(cluster: &Cluster<'_>, patch: &Value) -> Result<()> {
     restore::restore(cluster, &[backup, "--patch", &patch.to_string()]).await?;
     cluster.wait_until_healthy(1, 1).await?;
     let old = "guestcluster.dev/cluster=changed,guestcluster.dev/retained=true";
-    let deleted = kubectl(cluster.env, &format!("-n {NAMESPACE} delete pvc -l {old}")).await?;
+    let deleted = discard(cluster.env, &format!("-n {NAMESPACE} pvc -l {old}")).await?;
     ensure!(
         deleted.lines().count() == 2,
         "not just the root disks: {deleted}"
