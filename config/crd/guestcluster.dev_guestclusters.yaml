@@ -3643,6 +3643,11 @@ spec:
                           maxLength: 32768
                           nullable: true
                           type: string
+                        failedInstance:
+                          description: UID of the VMI in which a machine with such a PVC became unhealthy. A repair restarts that one.
+                          maxLength: 32768
+                          nullable: true
+                          type: string
                         failureDomain:
                           description: The label, as `key=value`, of the hosts that a required spread has assigned it to.
                           maxLength: 32768
@@ -3660,6 +3665,11 @@ spec:
                           type: string
                         leaving:
                           description: "Why the machine is being removed: `Lost`, `Unhealthy`, `Outdated`, `Displaced` or `Surplus`."
+                          maxLength: 32768
+                          nullable: true
+                          type: string
+                        localClaim:
+                          description: A PVC of the guest, as `namespace/name`, that is bound to a local PV on this machine.
                           maxLength: 32768
                           nullable: true
                           type: string
@@ -4343,6 +4353,11 @@ spec:
                             maxLength: 32768
                             nullable: true
                             type: string
+                          failedInstance:
+                            description: UID of the VMI in which a machine with such a PVC became unhealthy. A repair restarts that one.
+                            maxLength: 32768
+                            nullable: true
+                            type: string
                           failureDomain:
                             description: The label, as `key=value`, of the hosts that a required spread has assigned it to.
                             maxLength: 32768
@@ -4360,6 +4375,11 @@ spec:
                             type: string
                           leaving:
                             description: "Why the machine is being removed: `Lost`, `Unhealthy`, `Outdated`, `Displaced` or `Surplus`."
+                            maxLength: 32768
+                            nullable: true
+                            type: string
+                          localClaim:
+                            description: A PVC of the guest, as `namespace/name`, that is bound to a local PV on this machine.
                             maxLength: 32768
                             nullable: true
                             type: string

@@ -3645,6 +3645,11 @@ spec:
                           maxLength: 32768
                           nullable: true
                           type: string
+                        failedInstance:
+                          description: UID of the VMI in which a machine with such a PVC became unhealthy. A repair restarts that one.
+                          maxLength: 32768
+                          nullable: true
+                          type: string
                         failureDomain:
                           description: The label, as `key=value`, of the hosts that a required spread has assigned it to.
                           maxLength: 32768
@@ -3662,6 +3667,11 @@ spec:
                           type: string
                         leaving:
                           description: "Why the machine is being removed: `Lost`, `Unhealthy`, `Outdated`, `Displaced` or `Surplus`."
+                          maxLength: 32768
+                          nullable: true
+                          type: string
+                        localClaim:
+                          description: A PVC of the guest, as `namespace/name`, that is bound to a local PV on this machine.
                           maxLength: 32768
                           nullable: true
                           type: string
@@ -4345,6 +4355,11 @@ spec:
                             maxLength: 32768
                             nullable: true
                             type: string
+                          failedInstance:
+                            description: UID of the VMI in which a machine with such a PVC became unhealthy. A repair restarts that one.
+                            maxLength: 32768
+                            nullable: true
+                            type: string
                           failureDomain:
                             description: The label, as `key=value`, of the hosts that a required spread has assigned it to.
                             maxLength: 32768
@@ -4362,6 +4377,11 @@ spec:
                             type: string
                           leaving:
                             description: "Why the machine is being removed: `Lost`, `Unhealthy`, `Outdated`, `Displaced` or `Surplus`."
+                            maxLength: 32768
+                            nullable: true
+                            type: string
+                          localClaim:
+                            description: A PVC of the guest, as `namespace/name`, that is bound to a local PV on this machine.
                             maxLength: 32768
                             nullable: true
                             type: string

@@ -394,6 +394,12 @@ pub struct MachineStatus {
     /// When the machine became unhealthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unhealthy_since: Option<Time>,
+    /// A PVC of the guest, as `namespace/name`, that is bound to a local PV on this machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local_claim: Option<String>,
+    /// UID of the VMI in which a machine with such a PVC became unhealthy. A repair restarts that one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_instance: Option<String>,
     /// Digest of `certSANs` and `certificateValidityPeriod` when this control-plane machine was
     /// first seen. An edit of either replaces the machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -17,6 +17,8 @@ pub struct Host {
     pub unschedulable: bool,
     /// Whether the Node is Ready.
     pub ready: bool,
+    /// When it last became Ready, in Unix seconds.
+    pub ready_since: Option<i64>,
     /// Allocatable by resource name; `cpu` in CPUs, `memory` in bytes.
     pub allocatable: BTreeMap<String, Quantity>,
 }

@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::{
     Node, NodeAddress, PersistentVolume, Pod, Service, Taint, VolumeNodeAffinity,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::Resource;
 use serde::{Deserialize, Serialize};
@@ -77,15 +77,25 @@ pub struct HostCondition {
     pub type_: String,
     /// `True`, `False` or `Unknown`.
     pub status: String,
+    /// When the status last changed.
+    #[serde(
+        default,
+        rename = "lastTransitionTime",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub since: Option<Time>,
 }
 
 impl HostNode {
     /// Returns true if the `Ready` condition is True.
     pub fn is_ready(&self) -> bool {
-        self.status
-            .conditions
-            .iter()
-            .any(|c| c.type_ == "Ready" && c.status == "True")
+        self.ready().is_some()
+    }
+
+    /// Returns the `Ready` condition if it is True.
+    pub fn ready(&self) -> Option<&HostCondition> {
+        let mut conditions = self.status.conditions.iter();
+        conditions.find(|c| c.type_ == "Ready" && c.status == "True")
     }
 }
 

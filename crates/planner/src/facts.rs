@@ -15,6 +15,7 @@ pub(crate) mod eviction;
 pub(crate) mod images;
 pub(crate) mod inventory;
 pub(crate) mod kept_address;
+pub(crate) mod local_volumes;
 pub(crate) mod machines;
 pub(crate) mod migration;
 pub(crate) mod mode;

@@ -16,7 +16,7 @@ use crate::facts::kept_address;
 use crate::facts::machines::{MachineView, Phase, machines};
 use crate::facts::ordinals::Ordinals;
 use crate::facts::verdict::Facts;
-use crate::facts::{drain_timeout, endpoint, initialised, mode, newer_settings};
+use crate::facts::{drain_timeout, endpoint, initialised, local_volumes, mode, newer_settings};
 use crate::features::{addons, autoscaling, baking, credentials, drift, hibernation, mtu, restore};
 use crate::lifecycle::disruption::{REMEDIATION_RESET_AFTER, remediations};
 use crate::lifecycle::{operator_change, promotion, record};
@@ -88,7 +88,8 @@ pub fn status(
             .or_else(|| previous.spec_digest.clone()),
         edited_spec: None,
         class: previous.class.clone(),
-        resume_by: hibernation::condition::resume_by(desired, &machines, &control_plane).map(Time),
+        resume_by: hibernation::renewal::resume_by(desired, &machines, &control_plane, previous)
+            .map(Time),
         credentials: credentials::condition::status(desired, observed, previous),
         access,
         mtu: mtu::status(desired, observed, previous),
@@ -340,7 +341,10 @@ impl Pools<'_> {
             Some(departures) => departures.get(&machine.name).copied(),
             None => machine.removal_reason(),
         };
+        let claim = local_volumes::claim(self.ordinals.seen, machine);
         MachineStatus {
+            local_claim: claim.map(str::to_owned),
+            failed_instance: claim.and_then(|_| local_volumes::failed_instance(machine).cloned()),
             name: machine.name.clone(),
             host: machine.host().map(str::to_owned),
             failure_domain: machine.failure_domain().map(str::to_owned),

@@ -43,6 +43,7 @@ mod latency;
 mod lived_in;
 mod load_balancer_limits;
 mod load_balancers;
+mod local_volumes;
 mod migration_policy;
 mod mtu;
 mod networks;

@@ -27,6 +27,7 @@ mod kubelets;
 mod kubevirt;
 mod live_migration;
 mod load_balancers;
+mod local_volumes;
 mod maintenance;
 mod networks;
 mod objects;
@@ -161,6 +162,8 @@ pub struct World {
     volume_affinities: BTreeMap<String, VolumeAffinity>,
     /// Machines whose Node is never ready, although they run.
     broken_nodes: BTreeSet<String>,
+    /// The machine with the local PV that a PVC is bound to.
+    local_claim: Option<String>,
     /// Hung machines.
     frozen: BTreeSet<String>,
     /// The Kubernetes version on each machine's root disk.
@@ -212,6 +215,7 @@ impl World {
             n_plus_one: false,
             volume_affinities: BTreeMap::new(),
             broken_nodes: BTreeSet::new(),
+            local_claim: None,
             frozen: BTreeSet::new(),
             images: BTreeMap::new(),
             last_observed: None,

@@ -79,6 +79,7 @@ pub fn all() -> Vec<Group> {
             })
             .timeout(40),
         Group::new("safety", crate::safety::scenarios),
+        Group::new("local-volumes", crate::local_volumes::scenarios),
         Group::new("lived-in", crate::lived_in::scenarios).timeout(15),
         Group::new("backup", crate::backup::scenarios)
             .prepare(crate::backup::storage::prepare)

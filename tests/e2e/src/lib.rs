@@ -30,6 +30,7 @@ mod kubectl;
 pub mod kubevirt;
 pub mod lifecycle;
 mod lived_in;
+mod local_volumes;
 pub mod manual;
 mod operations;
 pub mod platform;

@@ -41,6 +41,7 @@ pub(super) fn to_host(object: &HostNode) -> Host {
         taints: object.spec.taints.iter().map(taint).collect(),
         unschedulable: object.spec.unschedulable,
         ready: object.is_ready(),
+        ready_since: (object.ready()).and_then(|ready| Some(ready.since.as_ref()?.0.as_second())),
         allocatable: object
             .status
             .allocatable

@@ -215,6 +215,7 @@ fn host(at: usize, spec: &TestHost) -> Host {
         labels: labels.into_iter().chain(zone).collect(),
         taints: spec.tainted.then_some(taint).into_iter().collect(),
         ready: true,
+        ready_since: None,
         unschedulable: spec.cordoned,
         allocatable: allocatable.iter().map(|(n, q)| (n.to_owned(), q)).collect(),
     }

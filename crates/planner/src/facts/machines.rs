@@ -101,6 +101,8 @@ pub struct MachineView<'a> {
     pub kubeadm_timeout: SignedDuration,
     /// Its host is known to be dead.
     pub host_is_dead: bool,
+    /// Since when its VMI has been running on a Ready host.
+    pub runs_since: Option<Timestamp>,
     /// It has no live host, and either a replacement would not fit or its disks are on a cordoned
     /// host.
     pub waits_for_host: bool,
@@ -137,6 +139,11 @@ impl MachineView<'_> {
         self.is_bootstrapped() || self.was_in(&[Phase::Joined, Phase::Ready, Phase::Unhealthy])
     }
 
+    /// Returns whether the machine has ever joined. Until then, it holds no data.
+    pub(crate) fn has_ever_joined(&self) -> bool {
+        self.has_joined() || self.joined_before()
+    }
+
     /// Returns whether an earlier reconcile saw it in etcd, which it enters before it has a Node.
     pub(crate) fn was_member(&self) -> bool {
         self.joined_before() || self.previous.is_some_and(|p| p.etcd_member.is_some())
@@ -169,7 +176,7 @@ impl MachineView<'_> {
 
     /// Returns whether the machine is known not to have joined.
     fn never_joined(&self) -> bool {
-        self.asked && !self.joined_before() && !self.has_joined()
+        self.asked && !self.has_ever_joined()
     }
 
     /// Returns whether bootstrap failed. A restart alone is not a failure, as it may have happened
@@ -281,7 +288,8 @@ impl MachineView<'_> {
     }
 
     /// Returns when the machine became unhealthy. Outages that a replacement would not fix, such as
-    /// a dead endpoint, lost quorum or a paused VM, reset the clock.
+    /// a dead endpoint, lost quorum or a paused VM, reset the clock. So do a restart and the return
+    /// of its host, after which it needs time to boot.
     pub fn unhealthy_since(&self, now: Timestamp) -> Option<Timestamp> {
         let since = self.previous.and_then(|p| p.unhealthy_since.as_ref());
         let is_at_fault = self.asked
@@ -290,8 +298,9 @@ impl MachineView<'_> {
             && !self.waits_to_start
             && !self.awaits_kubelet()
             && self.pause().is_none();
+        let since = since.map_or(now, |since| since.0);
         (self.phase() == Phase::Unhealthy && is_at_fault)
-            .then(|| since.map_or(now, |since| since.0))
+            .then(|| self.runs_since.map_or(since, |start| start.max(since)))
     }
 
     /// Returns the lifecycle phase.
@@ -310,7 +319,7 @@ impl MachineView<'_> {
             Some(vmi) => vmi.phase == "Running",
             None => self.is_restarted() && self.node.is_some_and(|node| node.ready),
         };
-        let joined = self.has_joined() || self.joined_before();
+        let joined = self.has_ever_joined();
         // Status may have forgotten that it was ready.
         let has_left_etcd = self.role == Role::ControlPlane && self.asked && self.member.is_none();
         let is_down = self.is_bootstrapped() && (!running || has_left_etcd);

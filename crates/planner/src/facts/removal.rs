@@ -11,7 +11,9 @@ use guestcluster_api::restore::RestorePhase;
 use super::Context;
 use super::machines::{MachineView, Phase};
 use crate::model::disruption::DisruptionReason;
-use crate::model::observed::Meta;
+use crate::model::observed::{Meta, Probe};
+
+const UNKNOWN_VOLUMES: &str = "the guest's PersistentVolumes cannot be listed";
 
 /// Why something that can hold data is deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,12 +42,21 @@ pub(crate) fn verdict(
         .machine
         .as_ref()
         .and_then(|name| context.machines.get(name));
+    let knows_volumes = !matches!(context.observed.local_volumes, Probe::Unreachable(_));
     match (grounds, machine) {
         (Grounds::Deletion, _) => require(context.mode() == Mode::Deleting, context.mode().cause()),
-        (Grounds::Restore, _) => require(
-            is_released_by_restore(context, meta),
-            "the restore may still need it",
-        ),
+        (Grounds::Restore, _) => {
+            require(
+                is_released_by_restore(context, meta),
+                "the restore may still need it",
+            )?;
+            let restore = context.previous.restore.as_ref();
+            let is_restored = restore.is_some_and(|own| own.phase == RestorePhase::CleaningUp);
+            require(
+                !is_restored || meta.machine.is_none() || knows_volumes,
+                UNKNOWN_VOLUMES,
+            )
+        }
         (Grounds::Unused, None) => require(meta.machine.is_none(), "it belongs to a machine"),
         (_, None) => Err("its machine is unknown"),
         (_, Some(machine)) if machine.is_unmanaged() => Err("it is unmanaged"),
@@ -53,10 +64,13 @@ pub(crate) fn verdict(
             m.user_data.is_none() && !m.joined_before(),
             "it may have booted",
         ),
-        (Grounds::Leftover, Some(m)) => require(m.is_leaving() && m.is_lost(), "it may still run"),
+        (Grounds::Leftover, Some(m)) => {
+            require(m.is_leaving() && m.is_lost(), "it may still run")?;
+            require(!m.joined_before() || knows_volumes, UNKNOWN_VOLUMES)
+        }
         (Grounds::FailedBootstrap, Some(m)) => {
             require(m.phase() == Phase::Failed, "it has not failed")?;
-            let is_retry = context.desired.pool(&m.pool).is_some() && !context.is_outdated(m);
+            let is_retry = is_retried(context, m);
             in_mode(
                 context,
                 if is_retry {
@@ -68,6 +82,15 @@ pub(crate) fn verdict(
         }
         (Grounds::Disruption(reason), Some(machine)) => of_machine(context, machine, reason),
     }
+}
+
+/// Returns whether a machine like this failed one would take its place.
+pub(crate) fn is_retried(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+    context.desired.pool(&machine.pool).is_some_and(|pool| {
+        let target = context.rollout(pool);
+        context.members(&pool.name).len() <= target.replicas + target.surge
+            && !context.is_outdated(machine)
+    })
 }
 
 /// Returns why the machine must not be removed for this reason.
@@ -101,8 +124,7 @@ pub(crate) fn activity(
     machine: &MachineView<'_>,
     reason: DisruptionReason,
 ) -> Activity {
-    let is_new =
-        !(machine.has_joined() || machine.joined_before()) || is_made_by_restore(context, machine);
+    let is_new = !machine.has_ever_joined() || is_made_by_restore(context, machine);
     match reason {
         DisruptionReason::Lost | DisruptionReason::Unhealthy => Activity::Remediation,
         DisruptionReason::Evicted | DisruptionReason::CoLocated => Activity::HostDrain,

@@ -97,24 +97,29 @@ pub(crate) fn defers_control_plane(context: &Context<'_>) -> bool {
 
 /// A machine's cause is only the first that applies, so this looks at the machine itself.
 pub(super) fn cannot_wait(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
-    let reserve = RENEWAL_RESERVE.min(context.desired.certificate_life / 6);
-    let certificate = context.observed.certificates.get(&machine.name);
     let never_worked = !machine.joined_before()
         || (machine.phase() == Phase::Joined && machine.node.is_some_and(|node| !node.ready));
+    // Such a removal began without the window, and ends with its request.
+    let was_requested = machine.previous.is_some_and(|p| p.replacement_requested);
+    never_worked
+        || (machine.removal_reason() == Some(DisruptionReason::Outdated) && !was_requested)
+        || context.desired.asks_to_replace(&machine.name)
+        || rotation::is_outdated(context, machine)
+        || eviction::is_displaced(context, machine)
+        || is_urgent(context, machine)
+}
+
+/// Returns whether the guest fails, or withdrawn access keeps working, unless the machine is replaced.
+pub(super) fn is_urgent(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+    let reserve = RENEWAL_RESERVE.min(context.desired.certificate_life / 6);
+    let certificate = context.observed.certificates.get(&machine.name);
     // A restore has undone an upgrade.
     let is_too_new = machine.node.is_some_and(|node| {
         minor_release(&node.kubelet_version) > minor_release(&context.desired.version)
     });
-    // Such a removal began without the window, and ends with its request.
-    let was_requested = machine.previous.is_some_and(|p| p.replacement_requested);
-    never_worked
-        || is_too_new
-        || (machine.removal_reason() == Some(DisruptionReason::Outdated) && !was_requested)
-        || context.desired.asks_to_replace(&machine.name)
+    is_too_new
         || certificate.is_some_and(|own| own.ends.duration_since(context.now) < reserve)
-        || rotation::is_outdated(context, machine)
         || accepts_removed_provider(context, machine)
-        || eviction::is_displaced(context, machine)
         || removal::is_made_by_restore(context, machine)
         || has_lost_endpoint(context, machine)
 }

@@ -6,3 +6,4 @@
 pub(crate) mod condition;
 pub(crate) mod decide;
 mod readiness;
+pub(crate) mod renewal;

@@ -14,10 +14,10 @@ use guestcluster_api::{GuestClusterStatus, Reason, names, risky_args};
 use k8s_openapi::jiff::Timestamp;
 use serde::Serialize;
 
-use crate::facts::machines::{MachineView, Phase, recorded};
+use crate::facts::machines::{MachineView, Phase, recorded, recorded_pools};
 use crate::facts::rollout::Cause;
 use crate::facts::{Context, count, preflight, quorum};
-use crate::lifecycle::disruption::{held_removals, next_removal};
+use crate::lifecycle::disruption::{held_removals, next_removal, next_surplus};
 use crate::lifecycle::scale::plan_sizes;
 use crate::model::desired::{Desired, Pool};
 use crate::model::disruption::DisruptionReason;
@@ -60,6 +60,17 @@ pub struct Step {
     pub pool: String,
     /// Why it happens.
     pub reason: String,
+}
+
+impl Step {
+    fn delete(pool: &str, machine: &str, reason: &str) -> Self {
+        Self {
+            action: Operation::Delete,
+            machine: machine.to_owned(),
+            pool: pool.to_owned(),
+            reason: reason.to_owned(),
+        }
+    }
 }
 
 /// The predicted course of a change.
@@ -126,6 +137,7 @@ pub fn preview(change: &Change<'_>, now: Timestamp) -> Preview {
     } else if let Some(error) = error {
         preview.blockers.push(error.message);
     } else {
+        preview.steps = failed_machines(change.status);
         preview.run(change.current, &desired, &mut state, now);
     }
     preview.data_disks = impact::data_disks(change, &preview.steps);
@@ -144,6 +156,7 @@ impl Preview {
         state: &mut State,
         now: Timestamp,
     ) {
+        self.finish_starts(current, desired, state, now);
         // An endpoint change can replace a machine twice.
         let machines = count(recorded(&state.status).count())
             + desired.control_plane_size()
@@ -180,6 +193,30 @@ impl Preview {
             .push("The rollout does not end: new machines are outdated too".to_owned());
     }
 
+    /// Lets the booting machines become ready, except those that a scale-down takes first.
+    fn finish_starts(
+        &mut self,
+        current: Option<&Desired>,
+        desired: &Desired,
+        state: &mut State,
+        now: Timestamp,
+    ) {
+        let starting = std::mem::take(&mut state.starting);
+        for (pool, _) in &starting {
+            let context = Context::new(desired, &state.observed, &state.status, now)
+                .without_creation_blockers();
+            let surplus = next_surplus(&context, pool).map(|machine| machine.name.clone());
+            if let Some(name) = surplus.filter(|name| starting.iter().any(|own| own.1 == *name)) {
+                state.delete(current.unwrap_or(desired), pool, &name);
+                let reason = DisruptionReason::Surplus.description();
+                self.steps.push(Step::delete(pool, &name, reason));
+            }
+        }
+        for (pool, name) in &starting {
+            state.set_ready(pool, name);
+        }
+    }
+
     fn next_deletion(&mut self, context: &Context<'_>) -> Option<Step> {
         let control_plane =
             next_removal(context, Role::ControlPlane).filter(|(machine, reason)| {
@@ -209,13 +246,19 @@ impl Preview {
                 self.notes.extend(context.rollout(pool).message.clone());
             }
         }
-        Some(Step {
-            action: Operation::Delete,
-            machine: machine.name.clone(),
-            pool: machine.pool.clone(),
-            reason: text,
-        })
+        Some(Step::delete(&machine.pool, &machine.name, &text))
     }
+}
+
+/// These go whatever the change is.
+fn failed_machines(status: &GuestClusterStatus) -> Vec<Step> {
+    let steps = recorded_pools(status).flat_map(|(pool, machines)| {
+        let failed = machines
+            .iter()
+            .filter(|m| m.phase == Phase::Failed.as_str());
+        failed.map(move |machine| Step::delete(pool, &machine.name, "bootstrap failed"))
+    });
+    steps.collect()
 }
 
 /// Names the machines that bring a pool to `size`.

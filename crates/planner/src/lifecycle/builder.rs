@@ -1,10 +1,11 @@
 //! Collects what the steps plan.
 
-use guestcluster_api::Reason;
+use guestcluster_api::{Reason, names};
 use k8s_openapi::jiff::Timestamp;
 
-use crate::facts::Context;
 use crate::facts::removal::{self, Grounds};
+use crate::facts::{Context, local_volumes};
+use crate::manifests;
 use crate::model::action::{Action, Blocker, Kind, Plan, Requeue, VersionedRef};
 use crate::model::observed::Meta;
 
@@ -40,7 +41,8 @@ impl PlanBuilder {
         }
     }
 
-    /// Like [`Self::delete`], for a machine's objects and whatever else can hold data.
+    /// Like [`Self::delete`], for a machine's objects and whatever else can hold data. A disk that may
+    /// hold a local PV is retained instead, unless its guest is deleted.
     pub(crate) fn destroy(
         &mut self,
         context: &Context<'_>,
@@ -48,7 +50,20 @@ impl PlanBuilder {
         (kind, name, meta): (Kind, &str, &Meta),
         reason: &str,
     ) {
+        let machine = meta.machine.as_deref();
+        let has_local_volume = |machine| {
+            name != names::etcd_disk(machine)
+                && (local_volumes::only_on(context.observed, machine).next()).is_some()
+        };
+        let retains = kind == Kind::DataVolume
+            && grounds != Grounds::Deletion
+            && !meta.deleting
+            && machine.is_some_and(has_local_volume);
         match removal::verdict(context, meta, grounds) {
+            Ok(()) if retains => self.push(Action::RetainDisk {
+                object: VersionedRef::new(kind, name, meta),
+                labels: manifests::retained_labels(context.desired, machine),
+            }),
             Ok(()) => self.push_delete(kind, name, meta, reason),
             Err(cause) => self.block(
                 Reason::Pending,

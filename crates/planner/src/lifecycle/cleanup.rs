@@ -18,7 +18,7 @@ use super::disruption::{backoff_elapsed, ensure_drained, ensure_withdrawn};
 use super::{Flow, PlanBuilder, turns};
 use crate::facts::machines::{MachineView, Phase};
 use crate::facts::preflight::version_mismatch;
-use crate::facts::removal::Grounds;
+use crate::facts::removal::{self, Grounds};
 use crate::facts::{Context, quorum};
 use crate::model::action::{Action, Kind};
 use crate::model::observed::{EtcdMember, GuestNode, Meta, Observed};
@@ -42,11 +42,9 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
 }
 
 fn remove_failed(context: &Context<'_>, plan: &mut PlanBuilder, machine: &MachineView<'_>) {
-    // The replacement of an outdated machine may succeed, so it is never delayed.
-    let pool = context.desired.pool(&machine.pool);
-    let is_current = pool.is_some()
-        && !context.is_outdated(machine)
-        && turns::unwanted(context, machine).is_none();
+    // Only another attempt with the same spec is delayed.
+    let is_current =
+        removal::is_retried(context, machine) && turns::unwanted(context, machine).is_none();
     if is_current && let Some(message) = image_mismatch(context, machine) {
         plan.block_on_user(Reason::ImageVersionMismatch, message);
         return;

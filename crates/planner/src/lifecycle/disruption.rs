@@ -16,7 +16,8 @@
 //! 7. Adopted machines are replaced instead of moved.
 //! 8. A HostMaintenance evicts a machine that fits nowhere else only if its policy allows it.
 //! 9. A forced drain needs neither the guest API nor a Node drain, but still needs quorum.
-//! 10. Rebalancing restarts no machine, and an update of KubeVirt none outside the maintenance window.
+//! 10. A [local PV](crate::facts::local_volumes) holds up a planned removal, and never a host drain.
+//! 11. Rebalancing restarts no machine, and an update of KubeVirt none outside the maintenance window.
 
 mod colocation;
 mod drain;
@@ -38,10 +39,11 @@ use guestcluster_api::Reason;
 use guestcluster_api::labels::Role;
 
 use super::{Flow, PlanBuilder};
+use crate::facts::local_volumes::{self, Hold};
 use crate::facts::machines::{MachineView, Phase};
 use crate::facts::scheduling::OUT_OF_SERVICE;
 use crate::facts::{Context, eviction};
-use crate::model::action::Action;
+use crate::model::action::{Action, Blocker};
 use crate::model::disruption::DisruptionReason;
 use crate::model::observed::Launcher;
 use crate::model::restore;
@@ -61,11 +63,30 @@ struct Disruption<'c, 'a> {
 impl Disruption<'_, '_> {
     /// Returns a short phrase for messages.
     fn description(self, context: &Context<'_>) -> &'static str {
+        let requests = &context.desired.source.requests.restart;
+        let is_requested =
+            requests.get(&self.machine.name) == self.machine.instance.map(|vmi| &vmi.meta.uid);
         match (self.reason, eviction::of(context, self.machine)) {
             (DisruptionReason::Evicted, Some(Eviction::Update)) => "KubeVirt update",
             (DisruptionReason::Evicted, Some(Eviction::Rebalancing)) => "rebalancing",
+            (DisruptionReason::Restart, _) if !is_requested => "unhealthy, and holds a local PV",
             _ => self.reason.description(),
         }
+    }
+
+    /// Returns whether a local PV keeps the removal from beginning, and reports that.
+    fn is_held(self, context: &Context<'_>, plan: &mut PlanBuilder) -> bool {
+        let Self { machine, reason } = self;
+        let hold = local_volumes::hold(context, machine, reason);
+        let Some(Hold { cause, limit: None }) = hold else {
+            return false;
+        };
+        let action = reason.message(&machine.name, self.description(context));
+        let message = format!("{action}: waiting for {cause}");
+        for reason in [reason.reason(), Reason::DrainBlocked] {
+            plan.block_once(Blocker::wait(reason, &message));
+        }
+        true
     }
 }
 
@@ -131,18 +152,31 @@ pub(crate) fn next_removal<'c, 'a>(
     context: &'c Context<'a>,
     role: Role,
 ) -> Option<(&'c MachineView<'a>, DisruptionReason)> {
+    let plan = &mut PlanBuilder::default();
     let next = match role {
-        Role::ControlPlane => selection::next_planned_member(context),
-        Role::Worker => workers::next_planned(context, &mut PlanBuilder::default()),
+        Role::ControlPlane => selection::next_planned_member(context, plan),
+        Role::Worker => workers::next_planned(context, plan),
     };
     next.map(|next| (next.machine, next.reason))
 }
 
-/// Describes the removals of workers that wait for another pool.
+/// Returns the next machine that a scale-down of `pool` removes.
+pub(crate) fn next_surplus<'c, 'a>(
+    context: &'c Context<'a>,
+    pool: &str,
+) -> Option<&'c MachineView<'a>> {
+    let next = selection::next_planned(context, pool, None)?;
+    (next.reason == DisruptionReason::Surplus).then_some(next.machine)
+}
+
+/// Describes the removals that wait for another pool or for a local PV.
 pub(crate) fn held_removals(context: &Context<'_>) -> impl Iterator<Item = String> {
     let mut plan = PlanBuilder::default();
+    selection::next_planned_member(context, &mut plan);
     workers::next_planned(context, &mut plan);
-    plan.inner.holds.into_iter().map(|blocker| blocker.message)
+    let mut holds = plan.inner.holds;
+    holds.dedup_by(|one, other| one.message == other.message);
+    holds.into_iter().map(|blocker| blocker.message)
 }
 
 /// Returns the machines of `role` that may be disrupted.

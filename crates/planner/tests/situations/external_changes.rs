@@ -71,7 +71,8 @@ fn condition<'a>(status: &'a GuestClusterStatus, type_: &str) -> &'a Condition {
 
 /// Returns the observed state with a worker that has been NotReady for an hour.
 fn with_unhealthy_worker(world: &mut World) -> Observed {
-    let hour_ago = world.now() - SignedDuration::from_hours(1);
+    let hour_ago = world.now();
+    world.skip(SignedDuration::from_hours(1));
     world.edit(|cluster| {
         let status = cluster.status.as_mut().unwrap();
         let worker = &mut status.workers[0].machines[0];

@@ -311,3 +311,25 @@ fn reports_node_pressure() {
         Some("1 of 1 workers are ready; not accepting new Pods: prod-general-1 has disk pressure")
     );
 }
+
+/// The host is Ready again, and its VMI still says Running.
+#[rstest::rstest]
+fn machine_gets_time_to_boot_when_its_host_returns(
+    #[values("prod-general-1", "prod-cp-1")] machine: &str,
+) {
+    let mut world = settled(prod().build());
+    let host = world.observe().instances[machine].host.clone().unwrap();
+    let index = world.infra_mut().hosts.iter().position(|h| h.name == host);
+    world.break_node(machine);
+    world.run_until(60, |_, _| false);
+    world.skip(k8s_openapi::jiff::SignedDuration::from_mins(8));
+    let mut observed = world.observe();
+    let mut is_removed_after = |seconds: i64| {
+        let host = &mut observed.infra.hosts[index.unwrap()];
+        host.ready_since = Some(world.now().as_second() - seconds);
+        let removals = world.dry_run_with(&observed).0.departures;
+        removals.unwrap().contains_key(machine)
+    };
+    assert!(!is_removed_after(0) && !is_removed_after(299));
+    assert!(is_removed_after(300));
+}

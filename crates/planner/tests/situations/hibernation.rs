@@ -5,6 +5,7 @@
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_planner::Action;
 use guestcluster_testkit::{Fault, ReconcileFault, Step, World};
+use k8s_openapi::jiff::SignedDuration;
 
 use super::spec::{assert_has, condition};
 use super::{MAX_TICKS, prod, settled, until};
@@ -152,4 +153,37 @@ fn refuses_a_restore_obeys_a_pause_and_can_be_deleted() {
     world.delete_cluster();
     until(&mut world, |world| world.cluster().is_none());
     assert_eq!(world.object_names(), [""; 0]);
+}
+
+#[rstest::rstest]
+fn starts_in_time_to_renew_certificates(#[values(false, true)] is_frozen: bool) {
+    let mut world = settled(prod().build());
+    world.step(Step::CloseWindow(is_frozen));
+    hibernate(&mut world);
+    let day = SignedDuration::from_hours(24);
+    // The control plane's certificates are due first, and then the kubelet's of the worker.
+    for _ in 0..3 {
+        let deadline = world.status().resume_by.unwrap().0;
+        world.skip(deadline.duration_since(world.now()) - day * 9);
+        assert!(!world.run_until(10, |world, _| !world.running().is_empty()));
+        world.skip(day);
+        until(&mut world, |world| world.running().len() == 4);
+        let started = world.now();
+        until(&mut world, |world| state(world).starts_with("True"));
+        assert!(world.now().duration_since(started).as_mins() >= 9);
+        assert!(world.status().resume_by.unwrap().0 > world.now() + day * 30);
+    }
+    world.step(Step::CloseWindow(false));
+    resume(&mut world);
+    assert_eq!(world.running()[0], "prod-cp-4");
+    assert_eq!(world.running()[3], "prod-general-1");
+}
+
+#[test]
+fn paused_guest_is_not_started() {
+    let mut world = settled(prod().build());
+    hibernate(&mut world);
+    world.step(Step::Pause(true));
+    world.skip(SignedDuration::from_hours(24 * 360));
+    assert_eq!(world.reconcile(ReconcileFault::None).actions, []);
 }

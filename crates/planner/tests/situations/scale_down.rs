@@ -1,9 +1,13 @@
 //! Which machine a scale-down removes.
 
-use guestcluster_planner::Plan;
-use guestcluster_testkit::cluster;
+use guestcluster_planner::desired::Settings;
+use guestcluster_planner::machines::recorded;
+use guestcluster_planner::preview::{Change, preview};
+use guestcluster_planner::{Desired, Plan};
+use guestcluster_testkit::{World, cluster};
+use rstest::rstest;
 
-use super::{prod, settled};
+use super::{prod, settled, until};
 
 fn removed(plan: Plan) -> Vec<String> {
     plan.departures.unwrap_or_default().into_keys().collect()
@@ -44,4 +48,60 @@ fn rollout_starts_with_cordoned_worker() {
         cluster.spec.workers[0].rollout.max_unavailable = 1;
     });
     assert_eq!(removed(world.dry_run().0), ["prod-w-2"]);
+}
+
+/// Scales a pool of one up, until the join of the new machine is interrupted or under way.
+#[rstest]
+#[case::failed_worker(|size| cluster("prod").workers("w", size), 2, "prod-w-2", "Failed")]
+#[case::booting_worker(|size| cluster("prod").workers("w", size), 2, "prod-w-2", "Booting")]
+#[case::failed_member(|size| cluster("prod").control_plane(size), 3, "prod-cp-2", "Failed")]
+fn scaling_back_removes_the_new_machine_as_previewed(
+    #[case] guest: fn(i32) -> guestcluster_testkit::build::ClusterBuilder,
+    #[case] size: i32,
+    #[case] new: &str,
+    #[case] phase: &str,
+) {
+    let parse = |world: &World| Desired::parse(world.cluster().unwrap(), &Settings::default());
+    let is =
+        |world: &World, phase| recorded(&world.status()).any(|m| m.name == new && m.phase == phase);
+    let mut world = settled(guest(1).build());
+    let before = world.running();
+    world.edit(|cluster| cluster.spec = guest(size).build().spec);
+    until(&mut world, |world| is(world, "Booting"));
+    let mut observed = world.observe();
+    if phase == "Failed" {
+        let line = "guestcluster: bootstrap failed: kubeadm join".to_owned();
+        observed.consoles.insert(new.to_owned(), vec![line]);
+    }
+    // The backoff of earlier attempts keeps the failed machine.
+    let mut status = world.dry_run_with(&observed).1;
+    let now = k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(world.now());
+    (
+        status.control_plane.repairs,
+        status.control_plane.last_repair,
+    ) = (3, Some(now.clone()));
+    for pool in &mut status.workers {
+        (pool.repairs, pool.last_repair) = (3, Some(now.clone()));
+    }
+    if phase == "Failed" {
+        world.hang(new);
+    }
+    let current = parse(&world).unwrap();
+    world.edit(|cluster| {
+        (cluster.spec, cluster.status) = (guest(1).build().spec, Some(status.clone()));
+    });
+    assert!(is(&world, phase));
+
+    let change = Change {
+        current: Some(&current),
+        desired: &parse(&world).unwrap(),
+        status: &status,
+        observed: None,
+    };
+    let steps = preview(&change, world.now()).steps;
+    assert_eq!(steps.first().map(|step| &*step.machine), Some(new));
+    assert!(steps.iter().all(|step| !before.contains(&step.machine)));
+    // Well within the backoff of eight minutes.
+    assert!(world.run_until_settled(100), "{}", world.log());
+    assert_eq!(world.running(), before);
 }

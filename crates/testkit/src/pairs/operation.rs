@@ -80,6 +80,8 @@ operations! {
     FleetRollout: [on(Feature::ClassLabel)], undo [off(Feature::ClassLabel)];
     /// A worker hangs, and is remediated.
     Hang: [Step::Freeze(usize::MAX)], undo [];
+    /// A PVC is bound to a local PV on a worker.
+    LocalVolume: [on(Feature::LocalVolume)], undo [off(Feature::LocalVolume)];
     /// The host of most machines is drained.
     Drain: [Step::StartMaintenance(0, 1)], undo [Step::EndMaintenance(0)];
     /// A platform empties that host with a taint.
@@ -137,6 +139,7 @@ impl Operation {
                 | Self::Hibernate
                 | Self::Addons
                 | Self::Expose
+                | Self::LocalVolume
                 | Self::Drain
                 | Self::DrainTaint
                 | Self::CloseWindow

@@ -47,6 +47,8 @@ pub enum Feature {
     SmallWorkers,
     /// A label on the workers' Nodes, which a rollout of the guest's class brings.
     ClassLabel,
+    /// A PVC in the guest that is bound to a local PV.
+    LocalVolume,
 }
 
 impl Feature {
@@ -61,6 +63,7 @@ impl Feature {
         Self::KubeletCertificates,
         Self::SmallWorkers,
         Self::ClassLabel,
+        Self::LocalVolume,
     ];
 
     fn edit(self, spec: &mut GuestClusterSpec, is_on: bool) {
@@ -73,7 +76,7 @@ impl Feature {
                 spec.addons.manifests = from_value(when_on(addons)).unwrap_or_default();
                 spec.security.group_bindings = from_value(when_on(bindings)).unwrap_or_default();
             }
-            Self::ClassLabel => {}
+            Self::ClassLabel | Self::LocalVolume => {}
             Self::Service => spec.load_balancers.enabled |= is_on,
             Self::Isolation => spec.network.isolation = from_value(when_on(json!({}))).ok(),
             Self::Backups => {
@@ -127,6 +130,7 @@ impl World {
                 let worker = is_on.then(|| json!({ "labels": { "revised": "true" } }));
                 return self.roll_out(json!({}), json!(worker));
             }
+            Feature::LocalVolume => return self.switch_local_claim(is_on),
             // The image is the class's then.
             Feature::OwnImage if self.class.is_some() => return,
             _ => {}

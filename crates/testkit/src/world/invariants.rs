@@ -111,6 +111,7 @@ impl World {
         }
         if !desired.identity.deleting {
             self.check_disruption(observed, action);
+            self.check_local_volume(action);
         }
         match action {
             Action::Create(object) | Action::Apply(object) => self.check_object(object),
@@ -151,12 +152,6 @@ impl World {
                 out_since: None,
                 ..
             } => self.check_serving(machine),
-            Action::RetainDisk { object, .. } if !desired.identity.deleting => {
-                self.violate(format!(
-                    "{} was retained outside cluster deletion",
-                    object.name
-                ));
-            }
             _ => {}
         }
     }

@@ -80,6 +80,7 @@ impl World {
             damaged_secrets: self.damaged.clone(),
             taken: self.taken.clone(),
             init_unfinished: probed && !self.guest.complete,
+            local_volumes: self.probe_local_volumes(&guest),
             guest,
             etcd,
             endpoint: Probe::NotAsked,

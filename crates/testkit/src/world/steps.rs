@@ -97,8 +97,7 @@ impl World {
             Step::Inject(fault, is_present) => self.set(fault, is_present),
             Step::Freeze(number) => {
                 if let Some(name) = nth(self.objects.vmis.keys(), number) {
-                    self.record(format!("{name} hangs"));
-                    self.frozen.insert(name);
+                    self.hang(&name);
                 }
             }
         }
@@ -162,6 +161,9 @@ impl World {
             return;
         }
         self.record(format!("{host} is back"));
+        for own in self.infra.hosts.iter_mut().filter(|own| own.name == host) {
+            own.ready_since = Some(self.now.as_second());
+        }
         let lost = self
             .objects
             .vmis
@@ -205,6 +207,7 @@ impl World {
     pub fn clear_faults(&mut self) {
         self.record("all faults end");
         self.faults.clear();
+        self.local_claim = None;
         self.frozen.clear();
         self.draining.clear();
         self.drain_taints
@@ -214,6 +217,12 @@ impl World {
             .values_mut()
             .for_each(|policy| *policy = None);
         self.heal_hosts();
+    }
+
+    /// Makes a running machine hang until it restarts.
+    pub fn hang(&mut self, machine: &str) {
+        self.record(format!("{machine} hangs"));
+        self.frozen.insert(machine.to_owned());
     }
 
     /// Lets hung machines run again.

@@ -166,6 +166,7 @@ fn candidate(rng: &mut StdRng, name: String, machine: &PendingMachine) -> Candid
         name,
         taints: sample(rng, 0.05, taints()),
         ready: !rng.random_bool(0.06),
+        ready_since: None,
         unschedulable: rng.random_bool(0.08),
         allocatable: allocatable(rng, machine, &pods),
     };

@@ -102,6 +102,7 @@ impl Site {
             taints: Vec::new(),
             unschedulable: node.spec.unschedulable,
             ready: node.is_ready(),
+            ready_since: None,
             allocatable: allocatable
                 .iter()
                 .map(|(name, amount)| (name.to_owned(), amount))

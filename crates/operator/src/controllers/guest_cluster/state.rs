@@ -87,6 +87,8 @@ pub struct ClusterState {
     pub volume_attachments: AttachmentCheck,
     /// The latest read of the guest's reclaim policies.
     pub reclaim_policies: super::volumes::policies::PolicyCheck,
+    /// The latest read of the guest's local PVs.
+    pub local_volumes: super::volumes::local::LocalVolumeCheck,
 }
 
 /// The latest comparison of VolumeAttachments with hotplugged volumes.

@@ -3,5 +3,6 @@
 pub(super) mod attachments;
 pub(super) mod execute;
 mod guest_api;
+pub(super) mod local;
 pub(super) mod observe;
 pub(super) mod policies;

@@ -7,6 +7,7 @@ use guestcluster_api::names;
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_bootstrap::console::Boot;
+use guestcluster_capacity::Host;
 use guestcluster_placement::Rollout;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
@@ -15,7 +16,7 @@ use crate::facts::baking::has_lost_source;
 use crate::facts::{restore, scheduling, spread};
 use crate::manifests;
 use crate::model::desired::Desired;
-use crate::model::observed::{Disk, Meta, Observed, Secret, Vm};
+use crate::model::observed::{Disk, Meta, Observed, Secret, Vm, Vmi};
 use crate::model::turn::Turn;
 
 /// An outdated VM without console output for this long probably cannot boot its image.
@@ -67,6 +68,14 @@ fn has_run(machine: &MachineView<'_>) -> bool {
     machine.host().is_some() || machine.previous.is_some_and(|p| p.boot_instance.is_some())
 }
 
+/// A host that returns is Ready before it reports that its VMs have died.
+fn runs_since((vmi, host): (&Vmi, &Host)) -> Option<Timestamp> {
+    let returned = host
+        .ready_since
+        .and_then(|at| Timestamp::from_second(at).ok());
+    returned.max(vmi.placed.filter(|_| vmi.phase == "Running"))
+}
+
 struct Assembler<'w, 'a> {
     desired: &'w Desired,
     observed: &'a Observed,
@@ -87,9 +96,8 @@ impl<'a> Assembler<'_, 'a> {
         let etcd = observed.etcd.known().filter(|_| exists);
         let vmi = observed.instances.get(name);
         let host = vmi.and_then(|vmi| vmi.host.as_ref());
-        let hosts = &observed.infra.hosts;
-        let is_ready = |host: &String| hosts.iter().any(|h| h.name == *host && h.ready);
-        let has_live_host = host.is_some_and(is_ready);
+        let mut hosts = observed.infra.hosts.iter();
+        let live_host = host.and_then(|host| hosts.find(|h| h.name == *host && h.ready));
         let ordinal = names::ordinal(&self.desired.identity.name, pool, name);
         // Labels are not enough: the name must match too, unless the machine was adopted.
         if ordinal.is_none() && !meta.adopted {
@@ -119,8 +127,11 @@ impl<'a> Assembler<'_, 'a> {
             asked: !self.initialised || (guest.is_some() && (etcd.is_some() || !control_plane)),
             boot_age: SignedDuration::ZERO,
             kubeadm_timeout: self.desired.kubeadm_timeout,
-            host_is_dead: host.is_some() && !has_live_host,
-            waits_for_host: vmi.is_some() && !has_live_host && !self.replacement_fits(name, pool),
+            host_is_dead: host.is_some() && live_host.is_none(),
+            runs_since: vmi.zip(live_host).and_then(runs_since),
+            waits_for_host: vmi.is_some()
+                && live_host.is_none()
+                && !self.replacement_fits(name, pool),
             is_cut_off: (!control_plane && observed.is_endpoint_down())
                 || observed.is_endpoint_closed(),
             is_unreachable: control_plane

@@ -2,23 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::labels::Role;
-use guestcluster_api::status::ControlPlaneStatus;
 use guestcluster_api::{ConditionType, Reason};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
+use super::renewal;
 use crate::facts::machines::{MachineView, Phase};
 use crate::facts::mode::has_stopped_vm;
 use crate::facts::restore;
 use crate::facts::verdict::{Facts, Status, Verdict, blocked_by, no, unknown, yes};
-use crate::model::desired::Desired;
-use crate::model::time::after;
-
-/// The default lifetime of the kubelet certificates that kube-controller-manager signs.
-const KUBELET_CERTIFICATE_LIFE: SignedDuration = SignedDuration::from_hours(8760);
-/// Time for the rollout that renews the control plane's certificates.
-const RENEWAL_TIME: SignedDuration = SignedDuration::from_hours(24);
 
 const RESUME_TIMEOUT: SignedDuration = SignedDuration::from_mins(15);
 
@@ -34,38 +26,6 @@ const NEED_GUEST: [ConditionType; 9] = [
     ConditionType::AddonsReady,
     ConditionType::LoadBalancersReady,
 ];
-
-/// Returns `status.resumeBy`.
-pub(crate) fn resume_by(
-    desired: &Desired,
-    machines: &BTreeMap<String, MachineView<'_>>,
-    control_plane: &ControlPlaneStatus,
-) -> Option<Timestamp> {
-    let flags = &desired.control_plane.controller_manager.extra_args;
-    let kubelet_life = flags
-        .get("cluster-signing-duration")
-        .and_then(|text| text.parse().ok());
-    let kubelet_life: SignedDuration = kubelet_life.unwrap_or(KUBELET_CERTIFICATE_LIFE);
-    let expiries = machines.values().filter_map(|machine| {
-        let stopped = machine.vm?.hibernated_at?;
-        let created = machine.created().map_or(stopped, |at| at.min(stopped));
-        // A kubelet renews its certificate before nine tenths of its lifetime have passed.
-        let kubelet = after(created, kubelet_life).max(after(stopped, kubelet_life / 10));
-        let probed = control_plane
-            .certificates_expire
-            .as_ref()
-            .map(|time| time.0);
-        let own = probed.unwrap_or_else(|| after(created, desired.certificate_life));
-        Some(match machine.role {
-            Role::ControlPlane => kubelet.min(own),
-            Role::Worker => kubelet,
-        })
-    });
-    Some(after(
-        expiries.min()?,
-        -RENEWAL_TIME.min(desired.certificate_life / 10),
-    ))
-}
 
 /// Adds the Hibernated condition. While it explains the guest's state, others defer to it.
 pub(crate) fn add(
@@ -110,21 +70,19 @@ pub(crate) fn add(
 }
 
 fn hibernated(facts: &Facts<'_>, previous: &[Condition], is_ready: bool) -> Verdict {
-    if let Some(verdict) = blocked_by(facts, &[Reason::HibernationPending, Reason::Hibernating]) {
+    let steps = [
+        Reason::HibernationPending,
+        Reason::Hibernating,
+        Reason::Resuming,
+    ];
+    if let Some(verdict) = blocked_by(facts, &steps) {
         return verdict;
     }
     let (desired, is_stopped) = (facts.desired, has_stopped_vm(facts.observed));
     let is_off =
         facts.observed.instances.is_empty() && facts.machines.values().any(MachineView::is_stopped);
     if is_off && (is_stopped && desired.paused || desired.hibernated) {
-        let deadline = facts.status.resume_by.as_ref();
-        let deadline =
-            deadline.map(|time| format!(" before {:.0}, when certificates may expire", time.0));
-        let message = format!(
-            "All machines are stopped: set spec.hibernated to false{}",
-            deadline.unwrap_or_default()
-        );
-        return yes(Reason::Hibernated, message);
+        return yes(Reason::Hibernated, how_to_resume(facts));
     }
     if desired.hibernated && is_stopped {
         return no(Reason::Hibernating, "Waiting for the machines to shut down");
@@ -164,6 +122,20 @@ fn hibernated(facts: &Facts<'_>, previous: &[Condition], is_ready: bool) -> Verd
         Reason::Resuming,
         format!("Resuming: {ready} of {all} machines are ready{problem}"),
     )
+}
+
+fn how_to_resume(facts: &Facts<'_>) -> String {
+    let when = match &facts.status.resume_by {
+        Some(time) if facts.desired.paused => {
+            format!(" before {:.0}, when certificates may expire", time.0)
+        }
+        Some(time) => format!(
+            " to resume. They start briefly at {:.0} to renew certificates",
+            renewal::start_time(facts.desired, time.0)
+        ),
+        None => String::new(),
+    };
+    format!("All machines are stopped: set spec.hibernated to false{when}")
 }
 
 /// A resume silences alerts and holds up remediation, so it must not hide a failure.

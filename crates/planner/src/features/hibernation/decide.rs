@@ -10,7 +10,7 @@ use guestcluster_api::labels::Role;
 use guestcluster_api::operations::Mode;
 use k8s_openapi::jiff::Timestamp;
 
-use super::readiness;
+use super::{readiness, renewal};
 use crate::facts::Context;
 use crate::facts::machines::MachineView;
 use crate::facts::mode::has_stopped_vm;
@@ -21,6 +21,12 @@ use crate::model::action::{Action, Kind, VersionedRef};
 pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     if !context.desired.hibernated {
         return Flow::Next;
+    }
+    if context.mode() == Mode::Hibernated && renewal::is_due(context) {
+        let message =
+            "Starting the machines to renew their certificates. They stop again afterwards";
+        plan.block(Reason::Resuming, message);
+        return resume(context, plan);
     }
     if context.mode() != Mode::Hibernated
         && let Some(cause) = readiness::awaited(context)

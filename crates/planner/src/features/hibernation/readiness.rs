@@ -3,6 +3,7 @@
 use guestcluster_api::labels::Role;
 use guestcluster_api::operations::{Activity, Mode};
 
+use super::renewal;
 use crate::facts::machines::{MachineView, Phase};
 use crate::facts::{Context, removal, standby};
 use crate::lifecycle::disruption::has_started;
@@ -39,7 +40,10 @@ pub(super) fn awaited(context: &Context<'_>) -> Option<String> {
     } else {
         has_stuck
     };
-    (!can_resume).then(|| "the guest's API and etcd to respond".to_owned())
+    if !can_resume {
+        return Some("the guest's API and etcd to respond".to_owned());
+    }
+    renewal::pending(context).map(|m| format!("the certificates of {} to be renewed", m.name))
 }
 
 /// Describes what the operator is doing.

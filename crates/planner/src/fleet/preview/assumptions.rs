@@ -26,12 +26,14 @@ pub(super) fn start(change: &Change<'_>, now: Timestamp) -> (Desired, State) {
         observed: Observed {
             guest: Probe::NotAsked,
             etcd: Probe::NotAsked,
+            local_volumes: Probe::NotAsked,
             ..change.observed.cloned().unwrap_or_default()
         },
         status: GuestClusterStatus {
             initialised: true,
             ..change.status.clone()
         },
+        starting: Vec::new(),
     };
     if change.observed.is_none() {
         state.observed.infra.hosts = unlimited_hosts(&mut desired, change.status);
@@ -56,7 +58,7 @@ pub(super) fn start(change: &Change<'_>, now: Timestamp) -> (Desired, State) {
     (desired, state)
 }
 
-/// Lets a machine finish starting or leaving.
+/// Lets a machine finish leaving, and gives the others their objects.
 fn settle(
     state: &mut State,
     current: &Desired,
@@ -97,7 +99,9 @@ fn settle(
     if is_starting || !state.observed.instances.contains_key(name) {
         state.run_on(name, host);
     }
-    if is_starting || is(&[Phase::Ready]) {
+    if is_starting {
+        state.starting.push((pool.to_owned(), name.clone()));
+    } else if is(&[Phase::Ready]) {
         state.set_ready(pool, name);
     }
 }

@@ -24,6 +24,8 @@ const MAX_LISTED_HOSTS: usize = 6;
 pub(super) struct State {
     pub(super) observed: Observed,
     pub(super) status: GuestClusterStatus,
+    /// The pool and name of each machine that is booting.
+    pub(super) starting: Vec<(String, String)>,
 }
 
 impl State {

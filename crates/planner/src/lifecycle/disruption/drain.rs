@@ -4,13 +4,14 @@ use guestcluster_api::{Reason, labels};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::{Wait, load_balancers};
+use crate::facts::local_volumes::{self, Hold};
 use crate::facts::machines::MachineView;
 use crate::facts::{Context, drain_timeout, eviction};
 use crate::lifecycle::PlanBuilder;
 use crate::model::action::{Action, NodeAnnotation};
 use crate::model::autoscaling;
 use crate::model::disruption::{DisruptionReason, DrainStep, drain_step};
-use crate::model::observed::{GuestNode, GuestPod};
+use crate::model::observed::{GuestNode, GuestPod, Probe};
 use crate::model::time::after;
 
 /// A failed kubelet may never terminate its Pods, and restoring capacity matters more than a
@@ -40,7 +41,8 @@ pub(super) fn step(
     let timeout = if reason.is_remediation() {
         Some(REMEDIATION_DRAIN_TIMEOUT)
     } else {
-        drain_timeout(context.desired, context.previous, &machine.pool)
+        let waited = wait_for_local_volumes(context, plan, machine, reason)?;
+        drain_timeout(context.desired, context.previous, &machine.pool).map(|own| own + waited)
     };
     if let Some(cause) = blocker(context, machine).filter(|_| !reason.is_remediation()) {
         return Err(Wait::For(report_blocked(context, plan, machine, cause)));
@@ -85,6 +87,37 @@ pub(super) fn step(
             }))
         }
     }
+}
+
+/// Keeps the Pods of a cordoned Node until its local PVs are released, or the wait times out. Returns
+/// the time that this has taken from the drain.
+fn wait_for_local_volumes(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    machine: &MachineView<'_>,
+    reason: DisruptionReason,
+) -> Result<SignedDuration, Wait> {
+    if let (Probe::Unreachable(error), false) =
+        (&context.observed.local_volumes, reason.is_temporary())
+    {
+        return Err(Wait::For(format!("the guest's PersistentVolumes: {error}")));
+    }
+    let since = machine.node.and_then(|node| node.drained_since);
+    let hold = local_volumes::hold(context, machine, reason);
+    let Some((
+        since,
+        Hold {
+            cause,
+            limit: Some(limit),
+        },
+    )) = since.zip(hold)
+    else {
+        return Ok(SignedDuration::ZERO);
+    };
+    if context.now < after(since, limit) {
+        return Err(Wait::For(report_blocked(context, plan, machine, &cause)));
+    }
+    Ok(limit)
 }
 
 fn set_drain(machine: &MachineView<'_>, node: &GuestNode, since: Timestamp) -> Action {

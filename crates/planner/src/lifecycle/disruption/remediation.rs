@@ -6,7 +6,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::{Disruption, disruptable};
 use crate::facts::machines::{MachineView, Phase};
-use crate::facts::{Context, blockers, quorum, removal};
+use crate::facts::{Context, blockers, local_volumes, quorum, removal};
 use crate::lifecycle::PlanBuilder;
 use crate::model::disruption::DisruptionReason;
 use crate::model::restore;
@@ -34,13 +34,19 @@ pub(super) fn next_remediation<'c, 'a>(
     // Prefer the machine that is already being remediated.
     let unhealthy = Some(DisruptionReason::Unhealthy);
     let machine = failed.min_by_key(|m| (m.removal_reason() != unhealthy, &m.name))?;
-    let is_allowed = !is_widespread(context, plan, machine)
-        && may_remediate(context, plan, machine)
-        && can_be_replaced(context, plan, machine);
-    is_allowed.then_some(Disruption {
-        machine,
-        reason: DisruptionReason::Unhealthy,
-    })
+    if is_widespread(context, plan, machine) {
+        return None;
+    }
+    if local_volumes::restarts_first(context, machine) {
+        let reason = DisruptionReason::Restart;
+        return Some(Disruption { machine, reason });
+    }
+    let reason = DisruptionReason::Unhealthy;
+    let repair = Disruption { machine, reason };
+    let is_allowed = may_remediate(context, plan, machine)
+        && can_be_replaced(context, plan, machine)
+        && !repair.is_held(context, plan);
+    is_allowed.then_some(repair)
 }
 
 /// Returns whether a user deleted the machine's VM and the guest can wait for a replacement.

@@ -9,7 +9,7 @@ use super::{
 use crate::facts::availability::Budget;
 use crate::facts::eviction::{self, is_displaced};
 use crate::facts::machines::{MachineView, Phase};
-use crate::facts::{Context, quorum, removal, spread};
+use crate::facts::{Context, local_volumes, quorum, removal, spread};
 use crate::lifecycle::{PlanBuilder, turns};
 use crate::model::desired::Pool;
 use crate::model::disruption::DisruptionReason;
@@ -53,7 +53,7 @@ pub(super) fn next_member<'c, 'a>(
     let is_reachable =
         context.observed.guest.known().is_some() && context.observed.etcd.known().is_some();
     let planned = (may_replace && is_reachable)
-        .then(|| next_planned_member(context))
+        .then(|| next_planned_member(context, plan))
         .flatten();
     let evicted = disruptable(context, role).filter(|m| is_evicted(context, m));
     let evicted = evicted.min_by_key(|m| (!has_started(context, m), &m.name));
@@ -79,8 +79,12 @@ pub(super) fn is_evicted(context: &Context<'_>, machine: &MachineView<'_>) -> bo
     machine.live_vmi().is_some() && can_restart && eviction::must_leave_host(context, machine)
 }
 
-pub(super) fn next_planned_member<'c, 'a>(context: &'c Context<'a>) -> Option<Disruption<'c, 'a>> {
+pub(super) fn next_planned_member<'c, 'a>(
+    context: &'c Context<'a>,
+    plan: &mut PlanBuilder,
+) -> Option<Disruption<'c, 'a>> {
     next_planned(context, names::CONTROL_PLANE_POOL, None)
+        .filter(|next| !next.is_held(context, plan))
 }
 
 /// Selects a pool's next surplus or outdated machine, besides the workers that `budget` has taken.
@@ -98,7 +102,9 @@ pub(super) fn next_planned<'c, 'a>(
     }
     let reason = DisruptionReason::Surplus;
     machines.retain(|m| is_removable(context, m, reason));
-    let machine = pick_for_removal(&machines, reason, |m| !is_displaced(context, m))?;
+    let machine = pick_for_removal(&machines, reason, |m| {
+        (!is_displaced(context, m), has_local_claim(context, m))
+    })?;
     Some(Disruption { machine, reason })
 }
 
@@ -125,6 +131,14 @@ fn next_in_pool<'c, 'a>(
             is_removable(context, m, reason) && (reason == DisruptionReason::Surplus || outdated(m))
         })
         .collect();
+    // A machine that has not joined goes in place of one that has data, even if `cleanup` or a user
+    // must remove it.
+    let unjoined = machines.iter().filter(|m| !m.has_ever_joined()).count();
+    if reason == DisruptionReason::Surplus && unjoined >= excess {
+        let is_chosen =
+            |m: &MachineView<'_>| m.removal_reason().is_some() || preference(m) != Preference::None;
+        candidates.retain(|m| !m.has_ever_joined() || is_chosen(m));
+    }
     if reason == DisruptionReason::Surplus
         && let Some(newest) = abandoned_replacement(context, pool)
     {
@@ -149,6 +163,7 @@ fn next_in_pool<'c, 'a>(
             !is_displaced(context, m),
             !context.desired.asks_to_replace(&m.name),
             preference(m),
+            has_local_claim(context, m),
             !(outdated(m) || context.is_deferred(m)),
             crowding,
         )
@@ -177,6 +192,10 @@ fn abandoned_replacement<'c, 'a>(
             || (context.is_deferred(m) && !newest.joined_before())
     };
     machines.iter().any(stays).then_some(newest)
+}
+
+fn has_local_claim(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+    local_volumes::claim(context.observed, machine).is_some()
 }
 
 fn never_became_ready(machine: &MachineView<'_>) -> bool {

@@ -180,8 +180,9 @@ impl<'c, 'a> Selection<'c, 'a> {
             return false;
         }
         let pool = self.context.desired.pool(&machine.pool);
-        reason == DisruptionReason::Surplus
-            || pool.is_some_and(|pool| self.budget.allows_replacement(pool, machine))
+        let has_budget = reason == DisruptionReason::Surplus
+            || pool.is_some_and(|pool| self.budget.allows_replacement(pool, machine));
+        has_budget && !disruption.is_held(self.context, plan)
     }
 
     /// Pools that drain one worker at a time also take turns, because an application may have one

@@ -45,7 +45,7 @@ impl Action {
                 object.kind == Kind::VirtualMachine && same_machine()
             }
             // A disk without user-data counts as one that never booted.
-            (Self::Delete { object: disk, .. }, Self::Delete { object, .. })
+            (Self::Delete { object: disk, .. } | Self::RetainDisk { object: disk, .. }, Self::Delete { object, .. })
                 if (disk.kind, object.kind) == (Kind::DataVolume, Kind::Secret) =>
             {
                 let mut dashes = disk.name.match_indices('-');

@@ -108,7 +108,9 @@ pub(super) fn up_to_date(facts: &Facts<'_>) -> Verdict {
     match (vms().count(), outdated.sum::<usize>()) {
         (0, _) if facts.desired.is_being_removed() => unknown(Reason::Pending, "No VMs are left"),
         (0, _) => unknown(Reason::Pending, "No VMs created yet"),
-        (_, 0) => blocked_by(facts, &[Reason::AddonsOutdated])
+        (_, 0) => blocked_by(facts, &[Reason::DrainBlocked])
+            .and_then(|_| blocked_by(facts, &[Reason::Surplus]))
+            .or_else(|| blocked_by(facts, &[Reason::AddonsOutdated]))
             .or_else(|| baking::refresh(facts))
             .or_else(|| unplanned_rollout(facts))
             .unwrap_or_else(|| yes(Reason::Settled, "All machines are up to date")),

@@ -1,10 +1,11 @@
 //! The NodesHealthy condition: what is wrong with Nodes that may well be Ready.
 
-use guestcluster_api::Reason;
+use guestcluster_api::{Reason, labels};
 
 use crate::facts::machines::MachineView;
 use crate::facts::verdict::{Facts, Verdict, no, unknown, yes};
 use crate::features::security::approval;
+use crate::model::observed::LocalVolume;
 
 /// The node controller keeps these taints equal to the Node's conditions.
 const PRESSURES: [(&str, &str); 3] = [
@@ -42,8 +43,12 @@ pub(super) fn healthy(facts: &Facts<'_>) -> Verdict {
         );
         Some((Reason::CertificateDenied, message))
     });
-    let (reasons, mut messages): (Vec<_>, Vec<_>) =
-        machines().filter_map(pressure).chain(denials).unzip();
+    let volumes = facts.observed.local_volumes.known().into_iter().flatten();
+    let lost = volumes.filter_map(|volume| lost_volume(facts, volume));
+    let (reasons, mut messages): (Vec<_>, Vec<_>) = lost
+        .chain(machines().filter_map(pressure))
+        .chain(denials)
+        .unzip();
     if messages.len() > MAX_SHOWN {
         messages.truncate(MAX_SHOWN);
         messages.push(format!("And {} more", reasons.len() - MAX_SHOWN));
@@ -59,6 +64,24 @@ pub(super) fn healthy(facts: &Facts<'_>) -> Verdict {
             "No Node is under pressure or denied its certificate",
         ),
     }
+}
+
+fn lost_volume(facts: &Facts<'_>, volume: &LocalVolume) -> Option<(Reason, String)> {
+    let (claim, machine) = (volume.claim.as_ref()?, volume.machines.first()?);
+    let disks = if facts.observed.retained.contains(machine) {
+        format!(
+            "Its disks are retained, as PVCs with the label {}={machine}: copy the data, and delete",
+            labels::MACHINE
+        )
+    } else {
+        "Delete".to_owned()
+    };
+    let message = format!(
+        "The PVC {claim} is bound to a local PV on {machine}, which was removed. {disks} the guest's PVC"
+    );
+    let mut machines = volume.machines.iter();
+    (!machines.any(|name| facts.machines.contains_key(name)))
+        .then_some((Reason::LocalVolumeLost, message))
 }
 
 fn pressure(machine: &MachineView<'_>) -> Option<(Reason, String)> {

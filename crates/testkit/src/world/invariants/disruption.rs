@@ -165,6 +165,7 @@ impl World {
         let failed = recorded(&status).any(|m| m.name == machine && m.phase == "Failed");
         let evicted = evicted || super::eviction::shares_host(&observed.instances, machine);
         let evicted = evicted || self.is_restart_requested(machine, vmi);
+        let failed = failed || self.is_repair_restart(machine);
         if !evicted && !failed && !self.is_removal_recorded(machine) {
             self.violate(format!(
                 "{machine} was taken out of service without a recorded reason"

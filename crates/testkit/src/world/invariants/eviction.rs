@@ -9,12 +9,13 @@ use super::super::World;
 use super::super::kubevirt::role_of;
 
 impl World {
-    /// A machine is evicted only from a draining host or to fix control-plane colocation.
+    /// A machine is evicted only from a draining host, on request, for a repair, or to fix colocation.
     pub(super) fn check_eviction(&mut self, machine: &str) {
         let evicted = |i: &Vmi| i.evicted_from.is_some() || self.had_maintenance(i.host.as_ref());
         let is_evicted = self.objects.vmis.get(machine).is_some_and(evicted);
         let is_requested = self.is_restart_requested(machine, self.objects.vmis.get(machine));
-        if !is_evicted && !is_requested && !shares_host(&self.objects.vmis, machine) {
+        let has_cause = is_evicted || is_requested || self.is_repair_restart(machine);
+        if !has_cause && !shares_host(&self.objects.vmis, machine) {
             self.violate(format!(
                 "{machine} was stopped though its host is not drained"
             ));

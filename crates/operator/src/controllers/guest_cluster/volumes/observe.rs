@@ -13,7 +13,7 @@ use kube::api::ListParams;
 use kube::{Resource, ResourceExt};
 use tracing::debug;
 
-use super::{attachments, policies};
+use super::{attachments, local, policies};
 use crate::cache::convert;
 use crate::cache::guest_volumes::{recorded_policies, snapshots, volumes};
 use crate::cache::stores::Stores;
@@ -73,6 +73,8 @@ pub(crate) async fn in_guest(
 ) {
     let check = &mut state.volume_attachments;
     observed.csi.mismatches = attachments::check(guests, scope, observed, check).await;
+    let check = &mut state.local_volumes;
+    observed.local_volumes = Box::pin(local::check(guests, scope, observed, check)).await;
     observed.csi.guest_policies = Box::pin(policies::check(guests, scope, observed, state)).await;
 }
 
