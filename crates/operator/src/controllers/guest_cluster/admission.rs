@@ -17,7 +17,7 @@ use kube::api::PostParams;
 
 use super::events::publish_transitions;
 use super::state::{ClusterState, ClusterStates};
-use super::status::Reporter;
+use super::status::{Reporter, is_rejection};
 use crate::cache::stores::{STALE_CACHE_RETRY, Stores, is_behind};
 use crate::error::Error;
 
@@ -79,21 +79,41 @@ impl Admission<'_> {
         // Decide again under the lock, and hold it until the cache has the result. Otherwise two
         // guests could both take the rest of a quota.
         let _guard = self.states.admission.lock().await;
-        let status = guest_status(cluster, self.next_class(key, cluster, state).await, now());
-        if !self
-            .reporter
-            .status
-            .apply(key, &self.reporter.clusters(key), cluster, &status)
-            .await?
-        {
+        let class = self.next_class(key, cluster, state).await;
+        if !self.record(key, cluster, class).await? {
             return Ok(false);
         }
         state.forget_spec();
-        publish_transitions(self.reporter.events, cluster, &status).await;
         while is_behind(self.reporter.status.expectations, key) {
             tokio::time::sleep(CACHE_POLL).await;
         }
         Ok(true)
+    }
+
+    /// Returns whether the status has changed. An effective spec that cannot be stored is rejected, so
+    /// that the guest is still reconciled with its last one.
+    pub(super) async fn record(
+        &self,
+        key: &NamespacedName,
+        cluster: &InForce,
+        class: Option<AppliedClass>,
+    ) -> Result<bool, Error> {
+        let write = async |class| {
+            let status = guest_status(cluster, class, now());
+            let written = self.reporter.apply(key, cluster, &status).await?;
+            if let Some(status) = &written {
+                publish_transitions(self.reporter.events, cluster, status).await;
+            }
+            Ok(written.is_some())
+        };
+        match write(class).await {
+            Err(error) if is_rejection(&error) => {
+                let message = "The API server rejects the effective spec in status.class: see the \
+                    StatusRejected event";
+                write(Some(reject(cluster, Reason::Pending, message))).await
+            }
+            result => result,
+        }
     }
 
     /// Returns whether a new restore was refused. It must not reach the planner in that case.
@@ -105,10 +125,7 @@ impl Admission<'_> {
         let Some(status) = refuse_restore(cluster, backups) else {
             return Ok(false);
         };
-        self.reporter
-            .status
-            .apply(key, &self.reporter.clusters(key), cluster, &status)
-            .await?;
+        self.reporter.apply(key, cluster, &status).await?;
         Ok(true)
     }
 

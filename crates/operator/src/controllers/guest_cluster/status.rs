@@ -199,19 +199,34 @@ impl Reporter<'_> {
         }
     }
 
-    /// Writes as much of a status as the API server accepts. Returns that, unless it was stored already.
     async fn store<'s>(
         self,
         scope: &Scope<'_>,
         status: &'s GuestClusterStatus,
         state: &mut ClusterState,
     ) -> Result<Option<Cow<'s, GuestClusterStatus>>, Error> {
-        let error = match self.apply(scope, status, state).await {
+        let time = monotonic();
+        let written = self.apply(scope.key, scope.cluster, status).await?;
+        if written.is_some() {
+            state.status_written = Some(time);
+        }
+        Ok(written)
+    }
+
+    /// Writes as much of a status as the API server accepts. Returns that, unless it was stored already.
+    pub(super) async fn apply<'s>(
+        self,
+        key: &NamespacedName,
+        cluster: &GuestCluster,
+        status: &'s GuestClusterStatus,
+    ) -> Result<Option<Cow<'s, GuestClusterStatus>>, Error> {
+        let api = &self.clusters(key);
+        let error = match self.status.apply(key, api, cluster, status).await {
             Err(error) if is_rejection(&error) => error,
             result => return Ok(result?.then_some(Cow::Borrowed(status))),
         };
         let text = error.explain();
-        tracing::warn!(cluster = %scope.key, error = text, "status was rejected");
+        tracing::warn!(cluster = %key, error = text, "status was rejected");
         let event = EventRecord {
             severity: Severity::Warning,
             reason: reduced::EVENT,
@@ -219,29 +234,14 @@ impl Reporter<'_> {
             text,
             about: None,
         };
-        self.events.publish(&**scope.cluster, event).await;
-        for status in reduced::fallbacks(scope.cluster.status.as_ref(), status, now()) {
-            match self.apply(scope, &status, state).await {
+        self.events.publish(cluster, event).await;
+        for status in reduced::fallbacks(cluster.status.as_ref(), status, now()) {
+            match self.status.apply(key, api, cluster, &status).await {
                 Err(error) if is_rejection(&error) => {}
                 result => return Ok(result?.then_some(Cow::Owned(status))),
             }
         }
         Err(error)
-    }
-
-    async fn apply(
-        self,
-        scope: &Scope<'_>,
-        status: &GuestClusterStatus,
-        state: &mut ClusterState,
-    ) -> Result<bool, Error> {
-        let (api, time) = (self.clusters(scope.key), monotonic());
-        let written = self.status.apply(scope.key, &api, scope.cluster, status);
-        let is_written = written.await?;
-        if is_written {
-            state.status_written = Some(time);
-        }
-        Ok(is_written)
     }
 
     pub(super) fn clusters(self, key: &NamespacedName) -> Api<GuestCluster> {

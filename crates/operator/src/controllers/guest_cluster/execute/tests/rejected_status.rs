@@ -14,6 +14,7 @@ use kube::{Api, Config, CustomResourceExt};
 use serde_json::from_value;
 
 use super::*;
+use crate::controllers::guest_cluster::admission::Admission;
 
 const BANNED: &str = "banned";
 const MISENCODED: &str = "itâ\u{80}\u{99}s";
@@ -39,6 +40,7 @@ async fn add_policy(client: &Client) {
     let rule = format!(
         "object.status.controlPlane.lastOrdinal != {BANNED_ORDINAL} && \
          object.status.conditions.all(c, !c.message.contains('{BANNED}')) && \
+         !object.status.?class.?effectiveSpec.orValue('').contains('{BANNED}') && \
          !object.status.?revision.?spec.orValue('').contains('{BANNED}')"
     );
     let policy = json!({ "metadata": { "name": "words" }, "spec": {
@@ -151,6 +153,20 @@ impl Site {
         stored.revision.unwrap().spec
     }
 
+    /// Records an effective spec. Returns whether the status has changed.
+    async fn admit(&self, spec: &str) -> bool {
+        let admission = Admission {
+            writer: &self.context.writer,
+            stores: &self.context.stores,
+            states: &self.context.states,
+            reporter: self.context.reporter(),
+        };
+        let class = from_value(json!({ "effectiveSpec": spec })).unwrap();
+        let record =
+            self.with_scope(async |scope| admission.record(scope.key, scope.cluster, class).await);
+        Box::pin(record).await.unwrap()
+    }
+
     async fn promote(&self, status: &GuestClusterStatus) -> bool {
         let promote = self.with_scope(async |scope| {
             let state = &mut ClusterState::default();
@@ -196,4 +212,17 @@ async fn repairs_are_recorded_whatever_else_is_rejected() {
 
     let healthy = status(6, "fine", "sixth");
     assert_eq!(site.record(&healthy).await, Some(healthy));
+
+    let mut spec = cluster().spec;
+    let accepted = json!(spec).to_string();
+    assert!(site.admit(&accepted).await);
+    spec.node.pre_kubeadm_commands = vec![BANNED.to_owned()];
+    let banned = json!(spec).to_string();
+    assert_eq!(
+        [site.admit(&banned).await, site.admit(&banned).await],
+        [true, false]
+    );
+    let class = site.stored().await.status.unwrap().class.unwrap();
+    assert_eq!(class.effective_spec, Some(accepted));
+    assert!(class.rejection.unwrap().message.contains("StatusRejected"));
 }
