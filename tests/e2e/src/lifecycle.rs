@@ -10,6 +10,7 @@ pub(crate) mod host_loss;
 mod kubelet_access;
 pub(crate) mod operator;
 mod pause;
+mod rejected_status;
 pub(crate) mod remediation;
 mod scale;
 mod topology;
@@ -46,6 +47,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(remediation::remediate_frozen_member, faults, long),
         scenario!(remediation::remediate_full_disk, faults, long),
         scenario!(remediation::replace_deleted_vms),
+        scenario!(rejected_status::repair_with_rejected_status, faults),
         scenario!(remediation::quorum_loss, faults),
         scenario!(faults::load_balancer_outage, faults, long),
         scenario!(pause::paused_cluster, faults),

@@ -4,7 +4,6 @@ mod failover;
 mod full_etcd;
 mod orphan;
 mod preemption;
-mod rejected_status;
 mod slow_server;
 
 use serde_json::{Value, json};
@@ -30,7 +29,6 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(full_etcd::raise_quota_of_full_etcd, faults, long),
         scenario!(delete_shared_guest),
         scenario!(slow_server::slow_sole_api_server, faults),
-        scenario!(rejected_status::repair_with_rejected_status, faults),
     ]
 }
 

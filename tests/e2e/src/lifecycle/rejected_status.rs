@@ -6,6 +6,8 @@ use kube::Api;
 use kube::api::DeleteParams;
 use serde_json::{Value, json};
 
+use super::operator::set_flags;
+use super::remediation::FAST_REMEDIATION;
 use crate::cluster::{Cluster, READY_TIMEOUT, is_ready};
 use crate::env::TestEnv;
 use crate::kubectl::{apply, kubectl};
@@ -16,6 +18,7 @@ const NAME: &str = "rejected";
 const TEXT: &str = "itâ\u{80}\u{99}s \u{7f}\u{feff}\u{fffe}😀";
 
 pub(super) async fn repair_with_rejected_status(env: &TestEnv) -> Result<()> {
+    set_flags(env, &[FAST_REMEDIATION]).await?;
     let cluster = &Cluster::new(env, NAME, NAME);
     let node = json!({ "files": [{ "path": "/etc/note", "content": TEXT }] });
     let spec = json!({ "controlPlane": { "replicas": 1 }, "node": node });
