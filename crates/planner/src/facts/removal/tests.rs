@@ -66,7 +66,10 @@ fn restore(status: &mut GuestClusterStatus) -> &mut RestoreStatus {
 }
 
 fn judge(grounds: Grounds, given: &[Given]) -> Result<(), &'static str> {
-    let spec = json!({ "version": "v1.36.3", "workers": [{ "name": "a", "replicas": 1 }] });
+    let spec = json!({
+        "version": "v1.36.3", "workers": [{ "name": "a", "replicas": 1 }],
+        "deletion": { "protected": false },
+    });
     let cluster = GuestCluster::new("g", from_value(spec).unwrap());
     let (mut desired, _) = Desired::parse_partial(&cluster, &Settings::default());
     let (mut observed, mut status) = <(Observed, GuestClusterStatus)>::default();
