@@ -131,7 +131,7 @@ async fn finish(cluster: &Cluster<'_>) -> Result<()> {
     cluster.wait_until_ready().await
 }
 
-pub(super) fn api(cluster: &Cluster<'_>) -> Api<GuestClusterBackup> {
+pub(crate) fn api(cluster: &Cluster<'_>) -> Api<GuestClusterBackup> {
     Api::namespaced(cluster.env.client(), cluster.namespace)
 }
 

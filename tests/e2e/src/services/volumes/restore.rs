@@ -8,15 +8,18 @@ pub(crate) mod recreate;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use guestcluster_api::backup::FILE_ANNOTATION;
 use guestcluster_api::labels;
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_infra::progress::Progress;
 use guestcluster_infra::storage::{CLONE_SECONDS, HOTPLUG_DIR, snapshots};
 use guestcluster_infra::tools::ensure_snapshot_crds;
+use kube::ResourceExt;
+use kube::api::ListParams;
 use serde_json::{Value, json};
 
 use super::{Driver, NAMESPACE, worker};
-use crate::backup::{restore, storage};
+use crate::backup::{restore, schedule, storage};
 use crate::cluster::Cluster;
 use crate::env::TestEnv;
 use crate::kubectl::{apply, kubectl};
@@ -27,6 +30,7 @@ use crate::{install, scenario};
 
 const TIMEOUT: Duration = Duration::from_secs(240);
 const CLAIM: &str = "data";
+/// No clone that is left to this storage is filled before a scenario ends.
 const SLOW_CLONES: &str = "slow-clones";
 const BACKUP: &str = "with-volumes";
 /// Prints the name and checksum of every file.
@@ -55,7 +59,11 @@ pub(crate) async fn install_with_snapshots(env: &TestEnv) -> Result<()> {
         apply(env, &snapshots::class()).await.map(Some)
     })
     .await?;
-    install::install_operator(env).await
+    let mut class = guestcluster_infra::storage::Driver::Network.class(SLOW_CLONES);
+    class["parameters"] = json!({ CLONE_SECONDS: "3600" });
+    apply(env, &class).await?;
+    let allow = format!("--set=volumes.allowedStorageClasses={{{SLOW_CLONES}}}");
+    install::install_chart(env, &install::chart(env), &[&allow]).await
 }
 
 /// A restore undoes changed, deleted and added files, and the deletion of their PVC.
@@ -65,7 +73,7 @@ async fn files_come_back(env: &TestEnv) -> Result<()> {
         .apply(1, &json!({ "controlPlane": { "replicas": 1 } }))
         .await?;
     cluster.wait_until_healthy(1, 1).await?;
-    provision(cluster).await?;
+    provision(cluster, Some(SLOW_CLONES)).await?;
     let write = "echo old >changed && mkdir dir && head -c 4194304 /dev/urandom >dir/deleted";
     let before = run(cluster, &format!("{write} && {CHECKSUMS}")).await?;
     ensure!(before.lines().count() == 2, "the volume holds {before}");
@@ -78,16 +86,7 @@ async fn files_come_back(env: &TestEnv) -> Result<()> {
 
     let flags = ["--backup", BACKUP, "--volumes"];
     with_snapshotter(env, restore::restore(cluster, &flags)).await?;
-    let state =
-        r"{.metadata.name}:{.status.volumes.ready}:{.metadata.annotations.guestcluster\.dev/file}";
-    let list = format!("-n {NAMESPACE} get gcb -o jsonpath={{range.items[*]}}{state},{{end}}");
-    let backups = kubectl(env, &list).await?;
-    let is_saved = |one: &str| one.starts_with("files-before-restore-") && one.contains(":1:");
-    ensure!(backups.split(',').any(is_saved), "{backups}");
-    ensure!(
-        backups.contains(&format!("-{BACKUP}.tar.gz.age")),
-        "{backups}"
-    );
+    ensure_backups(cluster).await?;
     restore::wait_for_phase(cluster, &[RestorePhase::Completed]).await?;
     cluster.wait_until_healthy(1, 1).await?;
     let after = run(cluster, CHECKSUMS).await?;
@@ -128,13 +127,9 @@ async fn plug(driver: &Driver<'_>, volume: &str) -> Result<String> {
 }
 
 /// Gives the guest a PVC, and returns the DataVolume that has its data.
-async fn provision(cluster: &Cluster<'_>) -> Result<String> {
+async fn provision(cluster: &Cluster<'_>, class: Option<&str>) -> Result<String> {
     let driver = Driver::enable(cluster).await?;
-    // No clone that is left to this storage is filled before the scenario ends.
-    let mut class = guestcluster_infra::storage::Driver::Network.class(SLOW_CLONES);
-    class["parameters"] = json!({ CLONE_SECONDS: "3600" });
-    apply(cluster.env, &class).await?;
-    let volume = driver.create_in(Some(SLOW_CLONES), 1).await?;
+    let volume = driver.create_in(class, 1).await?;
     let path = plug(&driver, &volume).await?;
     let node = json!({ "key": labels::NODE_POOL, "operator": "In", "values": ["general"] });
     let pv = json!({
@@ -164,6 +159,21 @@ async fn back_up(cluster: &Cluster<'_>) -> Result<()> {
     let backup = with_snapshotter(cluster.env, storage::take(cluster, BACKUP)).await;
     let volumes = json!(backup?.status.and_then(|status| status.volumes));
     ensure!(volumes == json!({ "total": 1, "ready": 1 }), "{volumes}");
+    Ok(())
+}
+
+/// The restore has saved the volume's earlier data, and the restored backup names its file.
+async fn ensure_backups(cluster: &Cluster<'_>) -> Result<()> {
+    let api = schedule::api(cluster);
+    let all = api.list(&ListParams::default()).await?;
+    let saved = all
+        .iter()
+        .find(|one| one.name_any().starts_with("files-before-restore-"));
+    let volumes = json!(saved.context("the restore took no backup")?.status)["volumes"].take();
+    ensure!(volumes == json!({ "total": 1, "ready": 1 }), "{volumes}");
+    let restored = api.get(BACKUP).await?;
+    let file = restored.annotations().get(FILE_ANNOTATION);
+    ensure!(file.is_some_and(|file| file.contains(BACKUP)), "{file:?}");
     Ok(())
 }
 

@@ -24,7 +24,7 @@ pub(crate) async fn recreate_with_immutable_changes(env: &TestEnv) -> Result<()>
         .apply(1, &json!({ "controlPlane": { "replicas": 1 } }))
         .await?;
     cluster.settle().await?;
-    let volume = provision(cluster).await?;
+    let volume = provision(cluster, None).await?;
     let before = run(
         cluster,
         &format!("head -c 65536 /dev/urandom >file && {CHECKSUMS}"),
