@@ -38,7 +38,7 @@ pub fn published_ports(observed: &Observed) -> BTreeSet<(String, u16)> {
 pub(crate) struct Admission<'a> {
     pub(crate) service: &'a GuestService,
     pub(crate) mirror: Result<Object, String>,
-    /// The existing mirror that stays as it is, because the Service's new settings exceed a limit.
+    /// The existing mirror that stays as it is, because the Service's new settings are refused.
     pub(crate) kept: Option<&'a String>,
     /// The address that it asks for, if the guest may.
     fixed: Option<&'a String>,
@@ -52,10 +52,8 @@ pub(crate) fn admit<'a>(desired: &Desired, observed: &'a Observed) -> Vec<Admiss
     let max = limits.max_per_guest;
     let mut count = mirrors(observed).count();
     let mut ports: usize = mirrors(observed).map(|(_, live)| port_count(live)).sum();
-    let services = observed
-        .guest_services
-        .known()
-        .filter(|_| desired.load_balancers.enabled);
+    let known = observed.guest_services.known();
+    let services = known.filter(|_| desired.load_balancers.enabled);
     let admit = |service: &'a GuestService| {
         let name = mirror_name(desired, service);
         let live = observed.services.get_key_value(&name);
@@ -67,6 +65,9 @@ pub(crate) fn admit<'a>(desired: &Desired, observed: &'a Observed) -> Vec<Admiss
         let obstacle = obstacle(observed, service, &name).or(refusal.clone().filter(|_| is_new));
         let mirror = if let Some(obstacle) = obstacle {
             Err(obstacle)
+        } else if let Some(unmet) = unmet_request(desired, service, is_new) {
+            kept = live.map(|(name, _)| name);
+            Err(unmet)
         } else if is_new && count >= max {
             Err(format!(
                 "The guest has reached its limit of {max} load balancers: delete one, or ask the \
@@ -107,6 +108,21 @@ pub(crate) fn admit<'a>(desired: &Desired, observed: &'a Observed) -> Vec<Admiss
         })
     };
     services.into_iter().flatten().filter_map(admit).collect()
+}
+
+/// A Service that asks for a pool or an address must not get a default one, which may be public.
+fn unmet_request(desired: &Desired, service: &GuestService, is_new: bool) -> Option<String> {
+    if let Some(key) = &service.unmet {
+        return Some(format!(
+            "The annotation {key} is not allowed, and a default address may be public: remove it, or \
+             ask the administrator to add it to loadBalancers.allowedAnnotations"
+        ));
+    }
+    (is_new && service.address.as_ref() != fixed(desired, service)).then(|| {
+        "spec.loadBalancerIP is not allowed, and a default address may be public: remove it, or set \
+         spec.loadBalancers.fixedAddresses of the GuestCluster"
+            .to_owned()
+    })
 }
 
 fn host_port_conflict(observed: &Observed, mirror: &Object) -> Option<String> {

@@ -136,7 +136,7 @@ fn mirror_copies_only_allowed_settings() {
             "lb.example.com/pool": "a", "exact": "b", "exactly": "c", labels::UNMANAGED: "true",
             "service.beta.kubernetes.io/load-balancer-source-ranges": "192.0.2.0/25, 192.0.2.128/26",
         }},
-        "spec": { "loadBalancerIP": "192.0.2.1", "externalIPs": ["192.0.2.2"], "selector": { "a": "b" } },
+        "spec": { "externalIPs": ["192.0.2.2"], "selector": { "a": "b" } },
     });
     let mut world = with_service(two_workers(), &patch);
     let mirror = planned_mirror(&world).body;
@@ -158,7 +158,7 @@ fn mirror_copies_only_allowed_settings() {
     assert!(
         status(&mut world, 0)
             .message
-            .contains("Not copied: spec.loadBalancerIP, spec.externalIPs, exactly")
+            .contains("Not copied: spec.externalIPs, exactly")
     );
 }
 

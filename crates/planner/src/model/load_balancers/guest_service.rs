@@ -6,6 +6,7 @@ use guestcluster_api::labels;
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec, SessionAffinityConfig};
 use k8s_openapi::jiff::Timestamp;
 
+use super::exposure::limits_exposure;
 use super::limits::Limits;
 use crate::model::digest::digest;
 
@@ -78,6 +79,8 @@ pub struct GuestService {
     pub(crate) annotations: BTreeMap<String, String>,
     /// Fields and annotations that are not copied.
     pub(crate) ignored: Vec<String>,
+    /// An annotation that is not allowed, and without which the Service would be more exposed.
+    pub(crate) unmet: Option<String>,
 }
 
 impl GuestService {
@@ -132,6 +135,7 @@ impl GuestService {
             }),
             ignored,
             ports,
+            unmet: unmet(&refused),
             source_ranges,
             session_affinity: spec.session_affinity_config,
             address: spec.load_balancer_ip,
@@ -182,6 +186,12 @@ fn source_ranges(spec: &ServiceSpec, annotation: &str) -> Vec<String> {
         .filter(|range| !range.is_empty())
         .map(str::to_owned)
         .collect()
+}
+
+fn unmet(refused: &BTreeMap<String, String>) -> Option<String> {
+    let mut all = refused.iter();
+    let (key, _) = all.find(|(key, value)| limits_exposure(key, value))?;
+    Some(key.clone())
 }
 
 fn ignored(spec: &ServiceSpec, annotations: &BTreeMap<String, String>) -> Vec<String> {
