@@ -66,6 +66,7 @@ spec:
   network:
     podCIDR: 10.220.0.0/16
     serviceCIDR: 10.221.0.0/16
+    # Every guest is isolated. This also closes etcd's ports to the infrastructure's Pods.
     isolation:
       enabled: true
     mtu:

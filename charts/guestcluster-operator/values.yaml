@@ -35,6 +35,16 @@ infra:
   # New bridged machines with ReadWriteMany disks then live-migrate.
   keepsVMAddresses: false
 
+# The NetworkPolicy that separates each guest from other guests, and from the infrastructure's Pods and hosts.
+isolation:
+  # If false, only guests that set spec.network.isolation get a policy.
+  enabled: true
+  # Further sources for all guests, such as [{namespaceName: monitoring, ports: [{port: 9100}]}].
+  allowFrom: []
+  # Further destinations, such as [{namespaceName: registry}, {cidr: 192.0.2.10/32}]. List the registries,
+  # proxies and storage that run in the infrastructure cluster.
+  allowTo: []
+
 # How node images are baked for guests without spec.image. A change affects only later bakes.
 nodeImages:
   # Bake each version once for all guests, in this namespace. It needs the label

@@ -1998,6 +1998,7 @@ spec:
                         nullable: true
                         type: string
                       networkPolicies:
+                        nullable: true
                         type: boolean
                       serviceAccountIssuer:
                         maxLength: 253

@@ -1644,7 +1644,7 @@ spec:
                     - message: dnsDomain must be a DNS name such as cluster.local
                       rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                   isolation:
-                    description: "A NetworkPolicy that keeps other guests and Pods away from the machines. The infrastructure\ncluster's CNI must enforce NetworkPolicies."
+                    description: "Adjusts the NetworkPolicy that separates the machines from other guests, Pods and hosts. Every\nguest has one by default. The infrastructure cluster's CNI must enforce it."
                     nullable: true
                     properties:
                       allowFrom:
@@ -1699,7 +1699,7 @@ spec:
                         maxItems: 32
                         type: array
                       allowTo:
-                        description: Other destinations that machines may connect to, such as registries and NTP servers.
+                        description: Other destinations that machines may connect to, such as a registry in the infrastructure cluster.
                         items:
                           description: An allowed peer.
                           properties:
@@ -1751,16 +1751,13 @@ spec:
                         type: array
                       enabled:
                         default: true
-                        description: "Admit only the guest's own machines, the operator, and clients of the API and of\nLoadBalancer Services."
+                        description: "If true, etcd's ports are closed too, and the policy applies beside those of the site. If false,\nanyone may connect to the machines, whose egress stays limited."
                         type: boolean
                       restrictEgress:
                         default: false
                         description: Let machines connect only to each other, DNS, their API endpoint and `allowTo`.
                         type: boolean
                     type: object
-                    x-kubernetes-validations:
-                    - message: "allowTo has no effect while all egress is allowed: set restrictEgress to true, or remove allowTo"
-                      rule: self.restrictEgress || !has(self.allowTo)
                   machine:
                     default:
                       binding: Bridge
@@ -2261,7 +2258,8 @@ spec:
                     nullable: true
                     type: string
                   networkPolicies:
-                    description: "Enforce the guest's NetworkPolicies with kube-network-policies. Has no effect with\n`addons.cni: None`."
+                    description: "Enforce the guest's NetworkPolicies with kube-network-policies. Default: from its first policy on.\nHas no effect with `addons.cni: None`."
+                    nullable: true
                     type: boolean
                   serviceAccountIssuer:
                     description: "HTTPS URL in the `iss` claim of service account tokens. `{namespace}` and `{name}` stand for\nthe GuestCluster's. The ConfigMap `<cluster>-issuer` has the documents to serve there. Immutable."

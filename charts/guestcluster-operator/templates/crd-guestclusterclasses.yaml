@@ -2000,6 +2000,7 @@ spec:
                         nullable: true
                         type: string
                       networkPolicies:
+                        nullable: true
                         type: boolean
                       serviceAccountIssuer:
                         maxLength: 253

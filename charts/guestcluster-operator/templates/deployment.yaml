@@ -102,6 +102,11 @@ spec:
             {{- if .Values.helperPods | default dict | values | compact }}
             - {{ toJson .Values.helperPods | printf "--helper-pods=%s" | quote }}
             {{- end }}
+            {{- with .Values.isolation }}
+            {{- if or .allowFrom .allowTo (not (dig "enabled" true .)) }}
+            - {{ toJson . | printf "--isolation=%s" | quote }}
+            {{- end }}
+            {{- end }}
             {{- $nodeImages := dict }}
             {{- range $key, $value := .Values.nodeImages }}
             {{- if $value }}

@@ -103,6 +103,9 @@ documented! {
     /// The guest's scheduler and controller manager renew their Leases. Does not affect Ready.
     /// Absent until one first fails to.
     ControllersAvailable,
+    /// The infrastructure enforces the NetworkPolicy of the guest's machines. Does not affect Ready.
+    /// Absent until that is first tested.
+    NetworkIsolated,
 }
 
 documented! {
@@ -349,7 +352,7 @@ documented! {
     AddonsOutdated,
     /// Warning: `spec.version` is newer than the minors that the operator knows. Reconciliation continues.
     VersionUntested,
-    /// The guest has NetworkPolicies, and flannel enforces none: set `spec.security.networkPolicies`.
+    /// The guest has NetworkPolicies, but `spec.security.networkPolicies` is false.
     PoliciesNotEnforced,
     /// The operator enforces no NetworkPolicies. The guest has none, or another CNI.
     EnforcementDisabled,
@@ -381,6 +384,14 @@ documented! {
     EvictionDeclined,
     /// The guest's scheduler or controller manager holds no Lease, and does not work.
     LeaseNotHeld,
+    /// The operator reaches a machine's API server, but not its kubelet.
+    IsolationEnforced,
+    /// The operator reaches a kubelet despite the guest's NetworkPolicy.
+    IsolationNotEnforced,
+    /// A direction is left to a policy of the site, or the guest's policy needs a chart value.
+    IsolationIncomplete,
+    /// The chart or the spec turns isolation off.
+    IsolationDisabled,
     /// A node file has a path that the operator writes too. Only a warning for a file in use.
     PathReserved,
 }

@@ -120,7 +120,7 @@ impl Mode {
             Activity::Autoscaling     => [R, R, W, W, W, W, W, W, R, W, W, W, X, X, W],
             Activity::Autoscaler      => [R, R, W, W, W, R, R, R, R, R, R, W, X, X, W],
             Activity::Rotation        => [R, R, W, W, W, W, W, W, R, W, W, W, X, X, W],
-            Activity::Isolation       => [R, R, W, W, W, R, R, R, R, W, R, W, X, X, W],
+            Activity::Isolation       => [R, R, R, W, W, R, R, R, R, W, R, W, X, X, W],
             Activity::AddonSync       => [R, R, W, W, W, R, W, R, R, W, R, W, X, X, W],
             Activity::DriftRepair     => [R, R, W, W, W, R, W, R, R, W, R, W, X, X, W],
             Activity::Defragmentation => [R, R, W, W, W, R, W, R, R, W, R, W, X, X, W],

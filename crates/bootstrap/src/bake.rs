@@ -145,13 +145,6 @@ impl Sources {
 
     /// Returns the URL of each server that a bake cannot do without.
     pub fn servers(&self) -> Vec<String> {
-        let registry = ["registry.k8s.io", "_default"].iter().find_map(|name| {
-            let mirror = self
-                .registry_mirrors
-                .iter()
-                .find(|mirror| mirror.registry == *name)?;
-            mirror.endpoints.first()
-        });
         let mut packages = self
             .apt
             .lines()
@@ -159,15 +152,24 @@ impl Sources {
         vec![
             mirror(&self.kubernetes_mirror, KUBERNETES),
             mirror(&self.github_mirror, GITHUB),
-            mirror(
-                registry.map_or("", String::as_str),
-                "https://registry.k8s.io",
-            ),
+            self.registry(),
             mirror(
                 packages.next().unwrap_or_default(),
                 "https://deb.debian.org",
             ),
         ]
+    }
+
+    /// Returns the URL of the registry that has the images of Kubernetes.
+    pub fn registry(&self) -> String {
+        let endpoint = ["registry.k8s.io", "_default"].iter().find_map(|name| {
+            let mut mirrors = self.registry_mirrors.iter();
+            mirrors.find(|own| own.registry == *name)?.endpoints.first()
+        });
+        mirror(
+            endpoint.map_or("", String::as_str),
+            "https://registry.k8s.io",
+        )
     }
 
     fn variables(&self, version: Version, optional_images: &[&str]) -> String {

@@ -6,6 +6,7 @@ mod components;
 mod finding;
 mod guest;
 mod hosts;
+mod isolation;
 mod live;
 mod load_balancer;
 mod namespaces;
@@ -130,6 +131,7 @@ fn evaluate(cluster: &Snapshot, guest: &PlannedGuest) -> Vec<Finding> {
         ),
         ("cni", network::cni(cluster)),
         ("pod-cidrs", network::pod_cidrs(cluster)),
+        ("isolation", isolation::check(cluster)),
         ("load-balancer", load_balancer::check(cluster, &guest.shape)),
         ("namespace", namespaces::label(cluster, namespace)),
         ("pod-security", namespaces::pod_security(cluster)),

@@ -197,6 +197,9 @@ pub struct SlimServiceSpec {
     /// Ports.
     #[serde(default)]
     pub ports: Vec<SlimServicePort>,
+    /// The clients that its load balancer admits.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub load_balancer_source_ranges: Vec<String>,
 }
 
 /// A Service's port.

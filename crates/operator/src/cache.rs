@@ -13,6 +13,7 @@ pub(crate) mod guest_backups;
 pub(crate) mod guest_volumes;
 pub mod host_pod;
 pub(crate) mod host_snapshots;
+pub mod isolation;
 pub mod load_balancing;
 pub(crate) mod machines;
 pub(crate) mod node_images;

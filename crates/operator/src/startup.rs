@@ -195,6 +195,7 @@ fn settings(args: &Args) -> Settings {
         backup_proxy: args.proxy.clone().into(),
         node_images: Arc::new(args.node_images.clone()),
         helper_pods: Arc::new(args.helper_pods.clone()),
+        isolation: Arc::new(args.isolation.clone()),
         gateways: args.gateways.clone(),
         autoscaler: guestcluster_planner::autoscaling::Images::new(
             args.autoscaler_repository.clone(),

@@ -345,6 +345,8 @@ pub mod restore {
 /// How the infrastructure cluster behaves where platforms differ.
 pub mod site {
     pub use crate::fleet::sample::sample_objects;
+    pub use crate::manifests::network_policy::egress::site_egress;
+    pub use crate::model::isolation::{IsolationSettings, IsolationState, SitePolicy};
     pub use crate::model::site::alteration::Guarantees;
     pub use crate::model::site::eviction::{DRAIN_TAINT, Eviction, EvictionRules};
     pub use crate::model::site::helper_pods::HelperPods;

@@ -16,7 +16,7 @@ mod migration;
 pub(crate) mod mirrors;
 mod mounts;
 pub(crate) mod mtu;
-mod network_policy;
+pub(crate) mod network_policy;
 pub(crate) mod nics;
 mod node;
 pub(crate) mod security;

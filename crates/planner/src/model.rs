@@ -15,6 +15,7 @@ pub(crate) mod digest;
 pub(crate) mod disruption;
 pub(crate) mod drift;
 pub(crate) mod gateway;
+pub(crate) mod isolation;
 pub(crate) mod keys;
 pub(crate) mod latency;
 pub(crate) mod load_balancers;

@@ -112,7 +112,7 @@ impl Tokens {
         )
     }
 
-    fn token(&self, identity: Identity) -> &str {
+    pub(crate) fn token(&self, identity: Identity) -> &str {
         self.0.get(&identity).map_or("", String::as_str)
     }
 

@@ -29,6 +29,7 @@ pub mod network;
 pub mod node_image;
 pub mod options;
 mod pki;
+pub mod policy_engine;
 pub mod process;
 pub mod progress;
 pub mod real_hosts;

@@ -73,6 +73,8 @@ pub struct RunnerOptions {
     pub stock_image: Option<NodeImage>,
     /// Set if the hosts are real.
     pub real: Option<RealHosts>,
+    /// The NetworkPolicy engine of fake hosts. Fake VMs need none.
+    pub policy_engine: Option<PathBuf>,
     /// The helper that starts machines.
     pub machine_helper: PathBuf,
     /// The static binary that Pods of the operator's image run.

@@ -7,7 +7,6 @@ pub mod haproxy;
 pub mod mirror;
 pub mod nfs;
 pub mod other_s3;
-pub mod policy_engine;
 pub mod prometheus;
 pub mod proxy;
 pub mod registry;

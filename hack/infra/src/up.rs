@@ -309,6 +309,8 @@ pub fn prepare(options: UpOptions, progress: &Progress) -> anyhow::Result<Runner
         .operator_binary
         .map(|binary| static_binary::check(&binary))
         .transpose()?;
+    let has_engine = real.is_none() && !options.fake_vms;
+    let policy_engine = has_engine.then(|| tools::ensure_policy_engine(progress));
     let desired = RunnerOptions {
         name: options.name,
         release: options.release,
@@ -324,6 +326,7 @@ pub fn prepare(options: UpOptions, progress: &Progress) -> anyhow::Result<Runner
         next_image,
         stock_image,
         real,
+        policy_engine: policy_engine.transpose()?,
         machine_helper: find_binary(HELPER)?,
         operator_binary,
     };

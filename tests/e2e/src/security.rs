@@ -201,10 +201,12 @@ async fn switch_policies(cluster: &Cluster<'_>) -> Result<()> {
         "metadata": { "name": "deny" }, "spec": { "podSelector": {} },
     });
     guest_kubectl(cluster, "apply -f -", &policy.to_string()).await?;
-    enforce_policies(cluster).await?;
+    cluster
+        .wait_for_condition("NetworkPoliciesEnforced", "True", "Available")
+        .await?;
     wait_for_page(false).await?;
     cluster
-        .edit(&json!({ "security": { "networkPolicies": null } }))
+        .edit(&json!({ "security": { "networkPolicies": false } }))
         .await?;
     cluster
         .wait_for_condition("NetworkPoliciesEnforced", "False", "PoliciesNotEnforced")

@@ -39,7 +39,7 @@ pub fn scenarios() -> Vec<Scenario> {
         // The following scenarios also use the Converged guest.
         scenario!(create_converged_guest, faults),
         scenario!(load_balancers::converged_masquerade, faults),
-        scenario!(isolation::isolate_running_guest, policy_engine),
+        scenario!(isolation::isolate_running_guest, faults),
         // Last, because the driver's Pods keep AddonsReady false.
         scenario!(volumes::csi_driver_is_deployed, faults),
         scenario!(volumes::csi_driver_is_confined, faults),
@@ -49,7 +49,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(addons::own_cni_without_kube_proxy, faults),
         scenario!(mtu::detect_mtu_black_hole, faults),
         scenario!(mtu::override_mtu, faults, long),
-        scenario!(isolation::operate_isolated_guest, policy_engine, long),
+        scenario!(isolation::operate_isolated_guest, faults, long),
         scenario!(networks::addresses_are_unique_across_guests, faults),
         scenario!(networks::vip_and_separate_pod_traffic, faults),
         scenario!(networks::vip_follows_rollout, faults, long),

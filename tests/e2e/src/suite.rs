@@ -25,8 +25,6 @@ enum Needs {
     Faults,
     /// The local infrastructure and Cluster API's controllers.
     ClusterApi,
-    /// The local infrastructure and a NetworkPolicy engine.
-    PolicyEngine,
     /// Real hosts with upstream's CDI and CSI driver.
     Upstream,
     /// The Cluster Autoscaler's binary.
@@ -77,13 +75,6 @@ impl Scenario {
     #[must_use]
     pub const fn cluster_api(mut self) -> Self {
         self.needs = Needs::ClusterApi;
-        self
-    }
-
-    /// Needs the NetworkPolicy engine, which is built before the group starts.
-    #[must_use]
-    pub const fn policy_engine(mut self) -> Self {
-        self.needs = Needs::PolicyEngine;
         self
     }
 

@@ -6,12 +6,10 @@ use serde::{Deserialize, Serialize};
 
 /// A NetworkPolicy for the guest's machines.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
-#[x_kube(validation = Rule::new("self.restrictEgress || !has(self.allowTo)")
-    .message("allowTo has no effect while all egress is allowed: set restrictEgress to true, or remove allowTo"))]
 #[serde(rename_all = "camelCase")]
 pub struct Isolation {
-    /// Admit only the guest's own machines, the operator, and clients of the API and of
-    /// LoadBalancer Services.
+    /// If true, etcd's ports are closed too, and the policy applies beside those of the site. If false,
+    /// anyone may connect to the machines, whose egress stays limited.
     #[serde(default = "enabled")]
     pub enabled: bool,
     /// Other sources that may connect to the machines.
@@ -21,7 +19,7 @@ pub struct Isolation {
     /// Let machines connect only to each other, DNS, their API endpoint and `allowTo`.
     #[serde(default)]
     pub restrict_egress: bool,
-    /// Other destinations that machines may connect to, such as registries and NTP servers.
+    /// Other destinations that machines may connect to, such as a registry in the infrastructure cluster.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub allow_to: Vec<IsolationRule>,

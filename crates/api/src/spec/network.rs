@@ -57,8 +57,8 @@ pub struct GuestNetwork {
     #[x_kube(validation = Rule::new("!(self in [4789, 6081, 8472])")
         .message("overlayPort collides with the standard VXLAN and Geneve ports 4789, 6081 and 8472: use another, such as 8573"))]
     pub overlay_port: Option<u16>,
-    /// A NetworkPolicy that keeps other guests and Pods away from the machines. The infrastructure
-    /// cluster's CNI must enforce NetworkPolicies.
+    /// Adjusts the NetworkPolicy that separates the machines from other guests, Pods and hosts. Every
+    /// guest has one by default. The infrastructure cluster's CNI must enforce it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub isolation: Option<Isolation>,
     /// Verifies or overrides the MTU.

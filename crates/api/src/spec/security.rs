@@ -12,10 +12,10 @@ use super::schema::{URL_TEMPLATE, is_default, or_recreate};
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Security {
-    /// Enforce the guest's NetworkPolicies with kube-network-policies. Has no effect with
-    /// `addons.cni: None`.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub network_policies: bool,
+    /// Enforce the guest's NetworkPolicies with kube-network-policies. Default: from its first policy on.
+    /// Has no effect with `addons.cni: None`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network_policies: Option<bool>,
     /// Apply the CIS Kubernetes Benchmark. That includes encryption at rest, so it can be changed only
     /// on a guest with `controlPlane.encryptionAtRest`. A change replaces all machines.
     #[serde(default, skip_serializing_if = "is_default")]

@@ -261,7 +261,7 @@ cases:
     expect: {cni: [warn, netkit, bpf.datapathMode=veth]}
   ConfigMaps unreadable:
     given: {configmaps: 403}
-    expect: {cni: [unknown, may not read configmaps], pod-cidrs: [unknown]}
+    expect: {cni: [unknown, may not read configmaps], pod-cidrs: [unknown], isolation: [unknown]}
   kindnet:
     given: {daemonsets: [{metadata: {name: kindnet}}]}
     expect: {cni: [fail, ptp, disableDefaultCNI]}
@@ -345,6 +345,9 @@ cases:
       kubevirts:
         - spec: {configuration: {seccompConfiguration: {virtualMachineInstanceProfile: {customProfile: {runtimeDefaultProfile: true}}}}}
           status: *deployed
+  a platform with policies of its own:
+    given: {apis: {groups: [{name: cozystack.io, versions: []}]}}
+    expect: {isolation: [warn, isolation.enabled=false]}
   a namespace that reaches the API server only by label:
     given: {namespaces: [{metadata: {name: tenant-a, labels: {guestcluster.dev/guests: "true", tenant.cozystack.io/tenant-root: ""}}}]}
     expect: {api-access: [warn, 'helperPods.labels={"policy.cozystack.io/allow-to-apiserver":"true"}']}

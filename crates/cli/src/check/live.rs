@@ -22,7 +22,7 @@ use manifests::Site;
 use sandbox::Sandbox;
 
 /// Every live check, in the order of the report.
-const CHECKS: [&str; 15] = [
+const CHECKS: [&str; 16] = [
     "disk-import",
     "early-address",
     "disk-clone",
@@ -35,6 +35,7 @@ const CHECKS: [&str; 15] = [
     "load-balancer-path",
     "path-mtu",
     "network-policy",
+    "isolated-egress",
     "etcd-fsync",
     "downloads",
     "pinned-cpus",
@@ -157,7 +158,7 @@ impl Steps<'_> {
         let (address, report) = self.step("vm-boot", verdicts::BOOT, boot).await?;
         self.findings
             .extend(verdicts::of_server(site, &address, &report));
-        self.test_network(site, address).await;
+        self.test_network(site, address, &report).await;
         let pin = async {
             if site.shared_cpu {
                 return Ok(((), "not needed with shared CPUs".to_owned()));
@@ -203,7 +204,7 @@ impl Steps<'_> {
         });
     }
 
-    async fn test_network(&mut self, site: &Site, server: String) {
+    async fn test_network(&mut self, site: &Site, server: String, unrestricted: &verdicts::Report) {
         let sandbox = self.sandbox;
         let work = async {
             let targets = [
@@ -226,6 +227,9 @@ impl Steps<'_> {
                 .await?;
             // The policy would also stop the pings that measure the MTU.
             sandbox.wait_for_report("client", "awaits-policy").await?;
+            if let Some(policy) = &site.egress_policy {
+                sandbox.create_object(policy).await?;
+            }
             sandbox.create_object(&manifests::network_policy()).await?;
             let report = sandbox.wait_for_report("client", "done").await?;
             let which = if site.has_two_hosts {
@@ -237,6 +241,10 @@ impl Steps<'_> {
         };
         if let Some(report) = self.step("placement", verdicts::PLACEMENT, work).await {
             self.findings.extend(verdicts::of_client(&report));
+            self.findings.push(Finding {
+                check: "isolated-egress",
+                outcome: verdicts::egress(site, unrestricted, &report),
+            });
         }
     }
 

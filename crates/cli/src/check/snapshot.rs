@@ -66,6 +66,11 @@ impl Snapshot {
                 .pop()
                 .unwrap_or_default()
                 .into(),
+            isolation: self
+                .parsed::<guestcluster_planner::site::IsolationSettings>("--isolation=")
+                .pop()
+                .unwrap_or_default()
+                .into(),
             load_balancers: Limits {
                 on_hosts: self.parsed("--load-balancers-on-hosts=").pop(),
                 reserved_host_ports: self.parsed("--reserved-host-port="),

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 #[derive(Args)]
 pub(super) struct Security {
-    /// Leave out the hardening, the enforcement of NetworkPolicies and fixed addresses. With --class,
-    /// the class decides.
+    /// Leave out the hardening and fixed addresses, and start the NetworkPolicy engine only with the first
+    /// policy. With --class, the class decides.
     #[arg(long, conflicts_with = "class")]
     no_hardening: bool,
     /// HTTPS URL of the guest's service account issuer. It cannot be set later.
@@ -75,7 +75,9 @@ pub(super) fn keep(guest: &GuestCluster, spec: &mut Value) -> String {
         "GuestCluster {} exists, so the manifest keeps its security settings (hardened: {}, networkPolicies: {})",
         NamespacedName::of(guest),
         security.hardened,
-        security.network_policies
+        security
+            .network_policies
+            .map_or("unset".to_owned(), |on| on.to_string())
     )
 }
 

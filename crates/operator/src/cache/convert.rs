@@ -79,6 +79,7 @@ pub(crate) fn service(object: &SlimService) -> Service {
         cluster_ip: cluster_ip(object).map(str::to_owned),
         node_port: node_port.and_then(|port| u16::try_from(port).ok()),
         mirrored_ports: mirrored_ports(object),
+        source_ranges: object.spec.load_balancer_source_ranges.clone(),
         exposed_ports: object.exposed_ports(),
         load_balancer: ingress
             .flat_map(|ingress| [&ingress.ip, &ingress.hostname])

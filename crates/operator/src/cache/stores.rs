@@ -60,6 +60,10 @@ pub struct Stores {
     pub migration_policies: Store<MigrationPolicy>,
     /// NetworkPolicy metadata.
     pub network_policies: Store<PartialObjectMeta<NetworkPolicy>>,
+    /// All other NetworkPolicies.
+    pub foreign_policies: Store<super::isolation::ForeignPolicy>,
+    /// The addresses of all hosts.
+    pub host_addresses: super::isolation::HostAddresses,
     /// Disks, and golden images, which belong to no cluster.
     pub disks: Store<DataVolume>,
     /// The DataVolumes of baked node images.

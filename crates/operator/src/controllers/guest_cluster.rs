@@ -20,6 +20,7 @@ mod execute;
 mod gateway;
 mod guest_clients;
 pub(crate) mod health;
+mod isolation;
 mod load_balancers;
 mod networks;
 mod node_files;

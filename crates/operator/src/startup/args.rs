@@ -85,6 +85,10 @@ pub struct Args {
     #[arg(long, value_name = "JSON", default_value = "{}")]
     pub helper_pods: guestcluster_planner::site::HelperPods,
 
+    /// Whether guests are isolated, and the exceptions for all of them: the chart value `isolation`, as JSON.
+    #[arg(long, value_name = "JSON", default_value = "{}")]
+    pub isolation: guestcluster_planner::site::IsolationSettings,
+
     /// Listen address for /healthz, /readyz and /metrics.
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:8081")]
     pub http_address: SocketAddr,

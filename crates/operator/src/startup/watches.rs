@@ -21,6 +21,7 @@
 //! | scheduled Pod | requests and host ports | N+1 analysis |
 //! | Node | partial | all clusters, maintenances, N+1 analysis |
 //! | StorageClass, PriorityClass, StorageProfile, ServiceCIDR, KubeVirt, CDI | partial | all clusters |
+//! | any other NetworkPolicy | selector and policy types | clusters in its namespace |
 //! | ResourceQuota | spec and status | clusters in its namespace |
 //! | Namespace | metadata | clusters in it or using its images |
 
@@ -52,7 +53,7 @@ use crate::cache::host_pod::{self, HostPod};
 use crate::cache::stores::Stores;
 use crate::cache::sync::SyncGate;
 use crate::cache::views::{slim, slim_volume};
-use crate::cache::{backups, load_balancing};
+use crate::cache::{backups, isolation, load_balancing};
 use crate::controllers::guest_cluster::state::ClusterStates;
 use crate::infra_api::Cached;
 use crate::n_plus_one::Analyzer;
@@ -228,6 +229,7 @@ impl Builder<'_> {
     ) -> Stores {
         let disks = self.disks(installed.cdi);
         let load_balancers = Watch::new(self.all()).fields(load_balancing::SELECTOR);
+        let foreign_policies = Watch::new(self.all()).labels(&format!("!{}", labels::CLUSTER));
         Stores {
             clusters,
             maintenances,
@@ -245,6 +247,8 @@ impl Builder<'_> {
             node_images: self.images(&[labels::DISK_BAKED], installed.cdi),
             image_claims: self.images(&[labels::DISK_BAKED, labels::DISK_GOLDEN], true),
             network_policies: self.packed(Triggers::child, true),
+            foreign_policies: self.add(foreign_policies, true, Triggers::in_namespace),
+            host_addresses: isolation::HostAddresses::default(),
             claims: self.packed(Triggers::child, true),
             secrets: self.packed(Triggers::child, true),
             services: self.packed(Triggers::child, true),

@@ -61,7 +61,7 @@ pub fn built_in(desired: &Desired, observed: &Observed) -> Vec<BuiltIn> {
         },
         BuiltIn {
             name: "network-policies",
-            objects: security::policy_engine::objects(desired),
+            objects: security::policy_engine::objects(desired, observed),
         },
         BuiltIn {
             name: "group-bindings",

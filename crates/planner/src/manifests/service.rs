@@ -13,8 +13,8 @@ use crate::model::site::load_balancing::request_early_address;
 
 pub(crate) const API_PORT: u16 = 6443;
 pub(crate) const ETCD_CLIENT_PORT: u16 = 2379;
-const ETCD_PEER_PORT: u16 = 2380;
-const KUBELET_PORT: u16 = 10250;
+pub(crate) const ETCD_PEER_PORT: u16 = 2380;
+pub(crate) const KUBELET_PORT: u16 = 10250;
 
 /// Renders the endpoint Service. It selects ready launcher Pods, so it works while the operator is
 /// down.

@@ -104,6 +104,11 @@ impl BakeSettings {
         self.sources.servers()
     }
 
+    /// Returns the one of those servers that has the images of Kubernetes.
+    pub fn registry(&self) -> String {
+        self.sources.registry()
+    }
+
     /// Returns the URLs of the builder's checksum files. Fails if the version is not supported.
     pub fn checksum_files(&self, kubernetes: Option<&str>) -> Result<Vec<String>, String> {
         let version = kubernetes.map(str::parse).transpose();

@@ -71,6 +71,8 @@ pub struct Settings {
     pub node_images: Arc<BakeSettings>,
     /// What the Pods beside the VMs need at this site.
     pub helper_pods: Arc<HelperPods>,
+    /// Whether guests are isolated, and the exceptions for all of them.
+    pub isolation: Arc<super::isolation::IsolationSettings>,
 }
 
 impl Settings {

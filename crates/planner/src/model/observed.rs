@@ -108,6 +108,8 @@ pub struct Observed {
     pub migration_policies: Option<BTreeMap<String, MigrationPolicy>>,
     /// NetworkPolicies of this cluster, by name.
     pub network_policies: BTreeMap<String, NetworkPolicy>,
+    /// What those policies depend on, and whether they work.
+    pub isolation: super::isolation::IsolationState,
     /// Whether the CA Secrets have lost their owner, read past the cache. Probed only during
     /// deletion, and only if one of them exists.
     pub orphaned: Probe<bool>,
@@ -428,6 +430,8 @@ pub struct Service {
     pub exposed_ports: Vec<(String, u16)>,
     /// Protocols and target ports, if it mirrors a guest Service.
     pub mirrored_ports: Option<Vec<(String, u16)>>,
+    /// `loadBalancerSourceRanges`.
+    pub source_ranges: Vec<String>,
     /// Digest of the last applied manifest.
     pub render: Option<String>,
     /// For a machine's Service with a selector: the addresses in Kubernetes' own EndpointSlices.

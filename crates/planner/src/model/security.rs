@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use guestcluster_api::GuestClusterStatus;
 use guestcluster_pki::RequestedIdentity;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::jiff::Timestamp;
@@ -9,6 +10,15 @@ use serde_json::Value;
 
 /// Name of the add-on with `spec.security.groupBindings`.
 pub const GROUP_BINDINGS: &str = "builtin.group-bindings";
+
+/// Name of the add-on that enforces NetworkPolicies.
+pub(crate) const POLICY_ENGINE: &str = "builtin.network-policies";
+
+/// An add-on that is being removed has no revision.
+pub(crate) fn has_policy_engine(status: &GuestClusterStatus) -> bool {
+    let mut addons = status.addons.iter();
+    addons.any(|addon| addon.name == POLICY_ENGINE && !addon.revision.is_empty())
+}
 
 /// The observed state. `None` means unknown, or not needed.
 #[derive(Clone, Debug, Default, PartialEq)]

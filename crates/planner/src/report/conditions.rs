@@ -34,7 +34,7 @@ pub(crate) use storage::sharing as disks_sharing_storage;
 
 /// Conditions that appear once their feature is used, and then stay. `BackupHealthy` is not one:
 /// a guest without backups is worth a line, and released plugins read it.
-const OPTIONAL: [ConditionType; 10] = [
+const OPTIONAL: [ConditionType; 11] = [
     ConditionType::MtuVerified,
     ConditionType::VolumesReady,
     ConditionType::LoadBalancersReady,
@@ -45,6 +45,7 @@ const OPTIONAL: [ConditionType; 10] = [
     ConditionType::NodeImageAvailable,
     ConditionType::NodesHealthy,
     ConditionType::ControllersAvailable,
+    ConditionType::NetworkIsolated,
 ];
 
 fn is_omitted(type_: ConditionType, previous: &[Condition]) -> bool {
@@ -88,6 +89,7 @@ pub(super) fn conditions(
         features::baking::condition::is_in_use(facts, has_image),
         verdicts[&ConditionType::NodesHealthy].0 == Status::False,
         verdicts[&ConditionType::ControllersAvailable].0 == Status::False,
+        verdicts[&ConditionType::NetworkIsolated].1 != Reason::Pending,
     ];
     for (type_, in_use) in OPTIONAL.into_iter().zip(in_use) {
         if !in_use && is_omitted(type_, previous) {
@@ -180,6 +182,9 @@ fn keep_during_startup(
             let is_new_drift = verdict.0 == Status::False && before.0 != Status::False;
             drift::condition::is_incomplete(facts) && !is_new_drift
         }
+        ConditionType::NetworkIsolated => {
+            verdict.1 == Reason::Pending && before.1 != Reason::IsolationDisabled
+        }
         ConditionType::StorageSpread => facts.observed.volumes.is_none(),
         ConditionType::ControllersAvailable => {
             verdict.0 == Status::Unknown && facts.observed.guest.known().is_some()
@@ -243,6 +248,7 @@ fn evaluate(type_: ConditionType, facts: &Facts<'_>) -> Option<Verdict> {
             infrastructure::certificates(facts),
         ),
         ConditionType::NetworkPoliciesEnforced => features::security::condition::enforced(facts),
+        ConditionType::NetworkIsolated => features::isolation::condition::isolated(facts),
         ConditionType::NodeImageAvailable => features::baking::condition::available(facts),
         ConditionType::EndpointReady => credentials::condition::closed_endpoint(facts)
             .unwrap_or_else(|| infrastructure::endpoint_ready(facts)),

@@ -15,8 +15,6 @@
 
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::{GuestCluster, GuestClusterBackup, GuestClusterClass, GuestClusterRollout};
-use guestcluster_planner::Action;
-use guestcluster_planner::action::Kind;
 use rstest::rstest;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, from_value, json};
@@ -33,13 +31,7 @@ fn fixture<T: DeserializeOwned>(name: &str) -> T {
 }
 
 fn assert_keeps_waiting(mut guest: StoredGuest, name: &str) {
-    let mut actions = run(&mut guest);
-    // Isolation reaches stored guests without a new machine.
-    actions.retain(|action| {
-        !matches!(action, Action::Create(object) | Action::Apply(object)
-            if object.kind == Kind::NetworkPolicy)
-    });
-    assert_eq!(actions, []);
+    assert_eq!(run(&mut guest), []);
     let mut conditions = status(&guest).conditions.iter();
     let wait = conditions.find(|own| own.type_ == "UpToDate").unwrap();
     assert_eq!(wait.reason, "AwaitingWindow");

@@ -91,6 +91,7 @@ fn reconcile(guest: &mut StoredGuest) -> Vec<Action> {
         guest.cluster.status = from_value(json!(status)).unwrap();
         return reconcile(guest);
     }
+    guest.isolate(&desired);
     let mut plan = plan(&desired, &guest.observed, previous, guest.now);
     let status = report::status(&desired, &guest.observed, &plan, previous, guest.now);
     guest.cluster.status = from_value(json!(status)).unwrap();

@@ -95,6 +95,7 @@ fn migrate_record(guest: &mut StoredGuest, settings: &Settings) {
 #[cfg(test)]
 fn migrate_user_data(guest: &mut StoredGuest, settings: &Settings) {
     let desired = Desired::parse(&guest.cluster, settings).unwrap();
+    guest.isolate(&desired);
     let previous = guest.cluster.status.as_ref().unwrap();
     let actions = plan(&desired, &guest.observed, previous, guest.now).actions;
     assert_eq!(actions.len(), guest.observed.vms.len(), "{actions:?}");

@@ -49,7 +49,15 @@ impl StoredGuest {
         }
     }
 
-    /// Leaves out annotations of Secrets and VMs, with which an upgrade may migrate its records.
+    /// Applies the NetworkPolicy, which every stored guest gets.
+    pub fn isolate(&mut self, desired: &Desired) {
+        let policy = render::network_policy(desired, &self.observed).unwrap();
+        let live = self.observed.network_policies.entry(policy.name);
+        live.or_default().render = annotation(&policy.body, render::RENDER);
+    }
+
+    /// Leaves out annotations of Secrets and VMs, with which an upgrade may migrate its records, and
+    /// the NetworkPolicy, which every stored guest gets.
     pub fn reconcile(&self) -> (Vec<Action>, GuestClusterStatus) {
         let desired = Desired::parse(&self.cluster, &Settings::default()).unwrap();
         let previous = self.cluster.status.as_ref().unwrap();
@@ -58,6 +66,7 @@ impl StoredGuest {
         plan.actions.retain(|action| {
             !matches!(action, Action::Annotate { object, .. }
                 if matches!(object.kind, Kind::Secret | Kind::VirtualMachine))
+                && !matches!(action, Action::Apply(object) if object.kind == Kind::NetworkPolicy)
         });
         (plan.actions, status)
     }

@@ -51,7 +51,7 @@ const RELEASED: [(&str, &str); 9] = [
 
 fn guest() -> GuestCluster {
     let mut guest = prod().control_plane(1).build();
-    guest.spec.security.network_policies = true;
+    guest.spec.security.network_policies = Some(true);
     let classes = json!([{ "name": "a", "allowVolumeExpansion": true }]);
     guest.spec.volumes =
         from_value(json!({ "enabled": true, "snapshots": true, "storageClasses": classes }))

@@ -6,7 +6,7 @@ use guestcluster_planner::desired::Settings;
 use guestcluster_planner::drift::Managed;
 use guestcluster_planner::load_balancers::{mirrors, published_ports};
 use guestcluster_planner::observed::Probe;
-use guestcluster_planner::{Action, Desired};
+use guestcluster_planner::{Action, Desired, render};
 use guestcluster_testkit::World;
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -65,6 +65,41 @@ fn service_over_a_limit_changes_no_mirror(
     assert!(world.is_idle());
 }
 
+fn annotated(key: &str, value: &str) -> Value {
+    json!({ "metadata": { "annotations": { key: value } } })
+}
+
+#[rstest]
+#[case(annotated("metallb.io/address-pool", "internal"), false)]
+#[case(annotated("metallb.universe.tf/loadBalancerIPs", "10.0.0.1"), false)]
+#[case(annotated("networking.gke.io/load-balancer-type", "Internal"), false)]
+#[case(annotated("a.example/azure-load-balancer-internal", "true"), false)]
+#[case(annotated("a.example/aws-load-balancer-scheme", "internal"), false)]
+#[case(json!({ "spec": { "loadBalancerIP": "10.0.0.1" } }), false)]
+#[case(annotated("a.example/azure-load-balancer-internal", "false"), true)]
+#[case(annotated("a.example/internal-hostname", "db.internal"), true)]
+#[case(annotated("lb.example.com/address-pool", "allowed"), true)]
+fn internal_service_gets_no_default_address(#[case] patch: Value, #[case] is_mirrored: bool) {
+    let mut world = with_service(two_workers(), &patch);
+    run(&mut world);
+    assert_eq!(mirrors(&world.observe()).count() == 1, is_mirrored);
+    let status = status(&mut world, 0);
+    assert_eq!(status.addresses.is_empty(), !is_mirrored);
+    assert_eq!(status.reason == "LoadBalancerRefused", !is_mirrored);
+}
+
+#[test]
+fn pool_that_is_asked_for_later_is_refused_and_changes_no_mirror() {
+    let mut world = with_service(two_workers(), &json!({}));
+    run(&mut world);
+    let services = world.observe().services;
+    edit(&mut world, &annotated("metallb.io/address-pool", "a"));
+    assert_eq!(world.observe().services, services);
+    assert_eq!(condition(&world), "False LoadBalancerRefused");
+    assert!(status(&mut world, 0).message.contains("allowedAnnotations"));
+    assert!(world.is_idle());
+}
+
 #[test]
 fn services_of_a_guest_share_the_ports() {
     let mut world = with_service(two_workers(), &ports(0..30));
@@ -87,6 +122,11 @@ fn mirror_from_before_the_limit_still_follows_its_service() {
     let name = mirrors(&observed).next().unwrap().0.clone();
     let live = (30000..30120).map(|port| ("TCP".to_owned(), port));
     observed.services.get_mut(&name).unwrap().mirrored_ports = Some(live.collect());
+    let desired = Desired::parse(world.cluster().unwrap(), &Settings::default()).unwrap();
+    let policy = render::network_policy(&desired, &observed).unwrap();
+    let digest = policy.body["metadata"]["annotations"][render::RENDER].as_str();
+    let live = observed.network_policies.get_mut(&policy.name).unwrap();
+    live.render = digest.map(str::to_owned);
     for (numbers, is_applied) in [(1..121, true), (0..121, false)] {
         let services = Vec::from_iter(service("web", &ports(numbers)));
         observed.guest_services = Probe::Known(services);

@@ -93,7 +93,7 @@ fn key_signs_only_after_it_was_published() {
 #[test]
 fn policy_engine_fails_closed_with_any_image() {
     let cluster = cluster("g").with(|spec| {
-        spec.security.network_policies = true;
+        spec.security.network_policies = Some(true);
         spec.addons.network_policies_image = Some("mirror.example/engine:v1.2.0".to_owned());
     });
     let desired = Desired::parse(&cluster.build(), &Settings::default()).unwrap();
@@ -138,6 +138,27 @@ fn hibernated_guest_owns_its_issuer_again_and_publishes_nothing_new() {
 }
 
 #[test]
+fn engine_starts_with_the_first_policy_unless_turned_off() {
+    let mut world = guest().with_controllers();
+    let dry_run = |world: &World, has_policies| {
+        let mut observed = world.observe();
+        observed.security.has_policies = has_policies;
+        let (plan, status) = world.dry_run_with(&observed);
+        let is_requested = format!("{:?}", plan.addons).contains("builtin.network-policies");
+        (is_requested, status)
+    };
+    assert!(!dry_run(&world, Some(false)).0);
+    let (is_requested, status) = dry_run(&world, Some(true));
+    assert!(is_requested);
+    // Neither an operator's restart nor the gap between two policies stops it.
+    world.edit(|cluster| cluster.status = Some(status));
+    assert!(dry_run(&world, None).0 && dry_run(&world, Some(false)).0);
+    world.edit(|cluster| cluster.spec.security.network_policies = Some(false));
+    settle(&mut world);
+    assert!(!dry_run(&world, Some(true)).0);
+}
+
+#[test]
 fn policies_are_not_called_unenforced_while_the_engine_runs() {
     let mut world = guest().with_controllers();
     let enforced = |world: &World| {
@@ -145,9 +166,9 @@ fn policies_are_not_called_unenforced_while_the_engine_runs() {
         observed.security.has_policies = Some(true);
         super::spec::condition(&world.dry_run_with(&observed).1, "NetworkPoliciesEnforced")
     };
-    world.edit(|cluster| cluster.spec.security.network_policies = true);
+    world.edit(|cluster| cluster.spec.security.network_policies = Some(true));
     settle(&mut world);
-    world.edit(|cluster| cluster.spec.security.network_policies = false);
+    world.edit(|cluster| cluster.spec.security.network_policies = Some(false));
     let found = enforced(&world);
     assert!(found.starts_with("Unknown AddonProgressing"), "{found}");
     settle(&mut world);

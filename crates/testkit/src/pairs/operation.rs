@@ -60,7 +60,7 @@ operations! {
     VerifyKubelets: [Step::VerifyKubelets], undo [off(Feature::KubeletCertificates)];
     /// The guest gets an add-on and a group binding.
     Addons: [on(Feature::Addons)], undo [off(Feature::Addons)];
-    /// It is isolated, and exposes a LoadBalancer Service.
+    /// It admits every source, and exposes a LoadBalancer Service.
     Expose:
         [on(Feature::Isolation), on(Feature::Service)],
         undo [off(Feature::Isolation), off(Feature::Service)];

@@ -10,12 +10,17 @@
   lines:
     - status Hibernated is "False NotHibernated", expected nothing
     - status NetworkPoliciesEnforced is "Unknown EnforcementDisabled", expected nothing
+    - status NetworkIsolated is "Unknown Pending", expected nothing
     - status NodeImageAvailable is "True Available", expected nothing
     - status CredentialsUpToDate is "True Settled", expected nothing
     - status LoadBalancersReady is "Unknown LoadBalancersDisabled", expected nothing
     - status MTUVerified is "Unknown MtuNotChecked", expected nothing
     - status VolumesReady is "Unknown VolumesDisabled", expected nothing
     - status AutoscalerReady is "Unknown AutoscalingDisabled", expected nothing
+
+# Unless it is turned off, the engine stays once it has run, so that the next policy takes effect at once.
+- cases: [security.networkPolicies]
+  lines: ["network-policies", "status NetworkPoliciesEnforced is"]
 
 # Only a Service's first manifest names the IP family, which the API server then keeps.
 - cases: [""]

@@ -33,7 +33,7 @@ pub enum Feature {
     Addons,
     /// A LoadBalancer Service in the guest. Mirroring stays enabled.
     Service,
-    /// The guest's NetworkPolicy.
+    /// The guest lifts the ingress rules of its NetworkPolicy.
     Isolation,
     /// Scheduled backups, of which one is kept.
     Backups,
@@ -78,7 +78,9 @@ impl Feature {
             }
             Self::ClassLabel | Self::LocalVolume => {}
             Self::Service => spec.load_balancers.enabled |= is_on,
-            Self::Isolation => spec.network.isolation = from_value(when_on(json!({}))).ok(),
+            Self::Isolation => {
+                spec.network.isolation = from_value(when_on(json!({ "enabled": false }))).ok();
+            }
             Self::Backups => {
                 let policy = json!({ "destination": { "pvc": { "claimName": "b" } }, "keySecret": "old", "keep": 1 });
                 spec.backup = from_value(when_on(policy)).ok();
@@ -201,7 +203,8 @@ impl World {
             .services
             .values()
             .filter(|service| service.mirrored_ports.is_some());
-        let is_isolated = spec.network.isolation.iter().any(|own| own.enabled);
+        let is_isolated = spec.network.isolation.iter().all(|own| own.enabled);
+        let policy = self.objects.network_policies.values().next();
         let has = |part: &str| {
             self.guest
                 .applied
@@ -211,7 +214,7 @@ impl World {
         };
         if !published.eq(mirrors.map(|mirror| Some(&mirror.load_balancer))) {
             Some("the load balancers differ from the guest's Services")
-        } else if is_isolated == self.objects.network_policies.is_empty() {
+        } else if policy.is_none_or(|policy| policy.restricts_ingress() != is_isolated) {
             Some("the NetworkPolicy differs from the spec")
         } else if has("guestcluster:groups:") == spec.security.group_bindings.is_empty() {
             Some("the group bindings differ from the spec")

@@ -75,3 +75,7 @@ pub(super) fn mirrored_ports(service: &Value) -> Option<Vec<(String, u16)>> {
     });
     ports.collect()
 }
+
+pub(super) fn source_ranges(service: &Value) -> Vec<String> {
+    serde_json::from_value(service["spec"]["loadBalancerSourceRanges"].clone()).unwrap_or_default()
+}

@@ -18,7 +18,7 @@ use serde_json::Value;
 use super::World;
 use super::autoscaler;
 use super::live_migration::MigrationState;
-use super::load_balancers::mirrored_ports;
+use super::load_balancers::{mirrored_ports, source_ranges};
 
 /// The cluster's objects, as the planner observes them.
 #[derive(Clone, Debug, Default)]
@@ -274,6 +274,7 @@ impl World {
             cluster_ip: text(&body["spec"]["clusterIP"])
                 .or_else(|| Some(format!("10.98.0.{}", self.next_id()))),
             mirrored_ports: mirrored_ports(body),
+            source_ranges: source_ranges(body),
             exposed_ports: exposed_ports(&body["spec"]).collect(),
             render: digest(body),
             selected: selects_machine(body).then(Vec::new),
@@ -302,6 +303,7 @@ impl World {
             && object.kind == Kind::Service
         {
             service.mirrored_ports = mirrored_ports(&object.body);
+            service.source_ranges = source_ranges(&object.body);
             service.exposed_ports = exposed_ports(&object.body["spec"]).collect();
             service.render = digest(&object.body);
             if selects_machine(&object.body) {

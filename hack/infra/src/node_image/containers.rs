@@ -15,6 +15,8 @@ use crate::tools::{Binaries, FLANNEL_VERSION};
 const FLANNEL: &str = "ghcr.io/flannel-io/flannel";
 /// Provides a shell, web server and HTTP client for test workloads.
 const BUSYBOX: &str = "registry.local/busybox:1";
+/// The operator's default NetworkPolicy engine.
+const POLICY_ENGINE: &str = "registry.k8s.io/networking/kube-network-policies:v0.8.0";
 
 /// The image references that kubeadm expects.
 pub(super) struct References {
@@ -100,19 +102,11 @@ pub(super) fn write(
     references: &References,
     proxies: &[(String, &Binaries)],
     kube_proxy: KubeProxy,
+    policy_engine: Option<&Path>,
 ) -> Result<ImageArchive> {
     fs::create_dir(scratch).with_context(|| format!("create {}", scratch.display()))?;
     let mut layout = Layout::new(scratch);
-    for (binary, path, extras) in STATIC_IMAGES {
-        let mut files = skeleton();
-        files.copy(path, binaries.path(binary));
-        debian_binaries::add_libc(&mut files, debian, &binaries.path(binary));
-        for other in extras.iter().filter(|name| binaries.path(name).exists()) {
-            files.copy(&format!("usr/local/bin/{other}"), binaries.path(other));
-        }
-        let layer = layout.layer(&files)?;
-        layout.image(references.get(binary)?, &format!("/{path}"), &[&layer])?;
-    }
+    add_static_images(&mut layout, binaries, debian, references)?;
 
     let mut files = skeleton();
     debian_binaries::add_busybox(&mut files, debian)?;
@@ -149,9 +143,35 @@ pub(super) fn write(
         &[&busybox, &network, &flannel],
     )?;
 
+    if let Some(binary) = policy_engine {
+        let mut files = skeleton();
+        files.copy("bin/netpol", binary);
+        let layer = layout.layer(&files)?;
+        layout.image(POLICY_ENGINE, "/bin/netpol", &[&layer])?;
+    }
+
     let archive = scratch.join("images.tar");
     let index = layout.write(&archive)?;
     Ok(ImageArchive { archive, index })
+}
+
+fn add_static_images(
+    layout: &mut Layout,
+    binaries: &Binaries,
+    debian: &Path,
+    references: &References,
+) -> Result<()> {
+    for (binary, path, extras) in STATIC_IMAGES {
+        let mut files = skeleton();
+        files.copy(path, binaries.path(binary));
+        debian_binaries::add_libc(&mut files, debian, &binaries.path(binary));
+        for other in extras.iter().filter(|name| binaries.path(name).exists()) {
+            files.copy(&format!("usr/local/bin/{other}"), binaries.path(other));
+        }
+        let layer = layout.layer(&files)?;
+        layout.image(references.get(binary)?, &format!("/{path}"), &[&layer])?;
+    }
+    Ok(())
 }
 
 /// Returns the files and directories that every image needs.

@@ -16,6 +16,8 @@ pub fn chart_flags(infra: &Infra) -> Vec<String> {
     if infra.options().real.is_some() {
         // A rebuilt operator is pushed under the same tag.
         values.push("image.pullPolicy=Always".to_owned());
+        // The registry and the other servers have an address of the pod CIDR.
+        values.push(format!("isolation.allowTo[0].cidr={ROUTER}/32"));
         values.push(format!(
             "volumes.allowedStorageClasses={{{}}}",
             super::snapshots::CLASS

@@ -23,7 +23,7 @@ use crate::process::Supervisor;
 use crate::real_hosts::{Booter, Installer, POD_MTU, RealHosts, registry};
 use crate::run_dir::RunDir;
 use crate::vms::Vms;
-use crate::{load_balancer, storage};
+use crate::{load_balancer, policy_engine, storage};
 
 /// The inputs of a start.
 pub(super) struct SetUp {
@@ -112,6 +112,7 @@ impl SetUp {
             .create(hosts.iter().map(Host::node).collect())
             .await?;
         control_plane.start_proxy(hosts)?;
+        policy_engine::start(control_plane).await?;
         let ctx = self.context(network, clients)?;
         storage::start(ctx.clone(), control_plane.ca, &kubectl).await?;
         self.options.site.install(&kubectl, hosts).await?;

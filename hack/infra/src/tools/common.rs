@@ -6,7 +6,7 @@
 use super::catalogue::{self, Module, binary};
 use super::crds::CrdSource;
 
-pub(super) const SOURCES: [&str; 2] = ["common", "crictl"];
+pub(super) const SOURCES: [&str; 3] = ["common", "crictl", "network-policies"];
 
 /// Generated code and programs that mostly wait, which compile much sooner without optimisation.
 /// etcd and the libraries that encode and send requests are not among them.

@@ -124,7 +124,7 @@ pub async fn healthy_site(env: &TestEnv) -> Result<()> {
     apply(env, &Driver::Lvm.class("host-local")).await?;
     Check::start(env, "--storage-class=host-local --timeout=3m")
         .await?
-        .expect_only(&[NO_POLICIES])
+        .expect_only(&[])
         .await?;
 
     let check = Check::start(env, "").await?;
@@ -138,6 +138,7 @@ pub async fn healthy_site(env: &TestEnv) -> Result<()> {
 }
 
 pub async fn broken_network(env: &TestEnv) -> Result<()> {
+    let _no_policies = guestcluster_infra::policy_engine::suspend(env.infra()?)?;
     install(env, &Mirror::start()?, &json!({})).await?;
     let rules = |verb| {
         ["-p udp --dport 53", "-p tcp --dport 8080 -d 10.96.0.0/16"]

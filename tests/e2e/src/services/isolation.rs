@@ -1,8 +1,9 @@
-//! `spec.network.isolation`, enforced by kube-network-policies.
+//! The isolation of guests, enforced by kube-network-policies.
 
 use anyhow::{Context as _, Result, ensure};
 use guestcluster_api::names;
-use guestcluster_infra::servers::policy_engine::PolicyEngine;
+use guestcluster_infra::addresses::POD_CIDR;
+use guestcluster_infra::policy_engine;
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
@@ -10,7 +11,7 @@ use super::app;
 use crate::audit::Mark;
 use crate::backup::{restore, storage};
 use crate::cluster::{Cluster, merge};
-use crate::env::{SYSTEM, TestEnv};
+use crate::env::TestEnv;
 use crate::hosts::masquerade::{check_pod_network, migratable_spec};
 use crate::kubectl::{apply, discard, kubectl};
 use crate::wait::until;
@@ -93,61 +94,105 @@ async fn cluster_ip(cluster: &Cluster<'_>, service: &str) -> Result<String> {
     .await
 }
 
-/// Isolation is switched on and off for a running guest, with a neighbour in the same namespace.
+async fn wait_for_isolation(cluster: &Cluster<'_>, status: &str, reason: &str) -> Result<()> {
+    cluster
+        .wait_for_condition("NetworkIsolated", status, reason)
+        .await
+}
+
+/// Two guests of one namespace, neither of which asks for isolation.
 pub(super) async fn isolate_running_guest(env: &TestEnv) -> Result<()> {
     let (guest, other) = (
         &super::guest(env).await?,
         &super::converged_guest(env).await?,
     );
-    let _engine = PolicyEngine::start(env.infra()?).await?;
     let (member, worker) = (
         Machine::of(guest, "cp").await?,
         Machine::of(guest, "general").await?,
     );
     let neighbour = Machine::of(other, "cp").await?;
     let stable_ip = cluster_ip(guest, &member.name).await?;
-    neighbour.reaches(&member.ip, &PRIVATE_PORTS).await?;
-    neighbour.reaches(&stable_ip, &[2379]).await?;
+    for cluster in [guest, other] {
+        wait_for_isolation(cluster, "True", "IsolationEnforced").await?;
+    }
+    neighbour.is_denied(&member.ip, &PRIVATE_PORTS).await?;
+    worker.reaches(&member.ip, &PRIVATE_PORTS).await?;
+    worker.reaches(&stable_ip, &[2380]).await?;
+    // The CSI controller takes this path too.
+    let endpoint = cluster_ip(guest, &names::endpoint_service(guest.name)).await?;
+    neighbour.reaches(&endpoint, &[API]).await?;
+    Box::pin(check_egress(&worker, &neighbour)).await?;
 
+    // The neighbour now stands for any Pod of the infrastructure.
+    neighbour.is_denied(&worker.ip, &[KUBELET]).await?;
+    Box::pin(check_published_port(guest, &neighbour, &worker)).await?;
+    let ranges = |list| json!({ "controlPlane": { "endpoint": { "sourceRanges": list } } });
+    guest.edit(&ranges(json!(["203.0.113.0/24"]))).await?;
+    neighbour.is_denied(&endpoint, &[API]).await?;
+    worker.reaches(&endpoint, &[API]).await?;
+    guest.edit(&ranges(Value::Null)).await?;
+    Box::pin(check_site_policy(guest)).await?;
+
+    neighbour.reaches(&stable_ip, &[2379]).await?;
     let mark = Mark::now(env)?;
     configure(guest, json!({ "enabled": true })).await?;
     neighbour.is_denied(&member.ip, &PRIVATE_PORTS).await?;
-    neighbour.is_denied(&stable_ip, &[2379]).await?;
-    neighbour.is_denied(&worker.ip, &[KUBELET]).await?;
-    worker.reaches(&member.ip, &PRIVATE_PORTS).await?;
-    worker.reaches(&stable_ip, &[2380]).await?;
-    worker.reaches(&neighbour.ip, &[API, KUBELET]).await?;
-    // The CSI controller takes this path too.
-    neighbour
-        .reaches(
-            &cluster_ip(guest, &names::endpoint_service(guest.name)).await?,
-            &[API],
-        )
-        .await?;
     let writes = mark.writes(env)?;
     let applies = writes
         .iter()
         .filter(|write| write.resource() == "networkpolicies")
         .count();
     ensure!(applies == 1, "the policy was written {applies} times");
-    Box::pin(check_published_port(guest, &neighbour, &worker)).await?;
-
     let open = r#"{"spec":{"ingress":[{}]}}"#;
-    let policy = names::network_policy(guest.name);
-    kubectl(
-        env,
-        &format!(
-            "-n {} patch networkpolicy {policy} --type=merge -p {open}",
-            guest.namespace
-        ),
-    )
-    .await?;
-    neighbour.is_denied(&member.ip, &PRIVATE_PORTS).await?;
+    let (namespace, policy) = (guest.namespace, names::network_policy(guest.name));
+    let patch = format!("-n {namespace} patch networkpolicy {policy} --type=merge -p {open}");
+    kubectl(env, &patch).await?;
+    neighbour.is_denied(&member.ip, &[KUBELET]).await?;
 
     Box::pin(check_extra_rules(&member, &worker, &neighbour)).await?;
+    configure(other, Value::Null).await?;
     configure(guest, Value::Null).await?;
-    neighbour.reaches(&member.ip, &PRIVATE_PORTS).await?;
     guest.wait_until_healthy(1, 1).await
+}
+
+/// Leaves the neighbour with access to all Pods.
+async fn check_egress(worker: &Machine<'_>, neighbour: &Machine<'_>) -> Result<()> {
+    for cluster in [worker.cluster, neighbour.cluster] {
+        configure(cluster, json!({ "enabled": false })).await?;
+        wait_for_isolation(cluster, "Unknown", "IsolationDisabled").await?;
+    }
+    neighbour.is_denied(&worker.ip, &[KUBELET]).await?;
+    let all = json!({ "allowTo": [{ "cidr": POD_CIDR }] });
+    configure(neighbour.cluster, all).await?;
+    neighbour.reaches(&worker.ip, &[KUBELET]).await?;
+
+    let _flannel = policy_engine::suspend(worker.cluster.env.infra()?)?;
+    configure(worker.cluster, Value::Null).await?;
+    wait_for_isolation(worker.cluster, "False", "IsolationNotEnforced").await?;
+    worker.cluster.wait_until_healthy(1, 1).await
+}
+
+/// The guest's policy gives up a direction that the site denies.
+async fn check_site_policy(guest: &Cluster<'_>) -> Result<()> {
+    let (env, namespace) = (guest.env, guest.namespace);
+    let has_types = async |expected: &str| {
+        let policy = names::network_policy(guest.name);
+        let get =
+            format!("-n {namespace} get netpol {policy} -o jsonpath={{.spec.policyTypes[*]}}");
+        until(expected, app::TIMEOUT, || async {
+            Ok((kubectl(env, &get).await?.trim() == expected).then_some(()))
+        })
+        .await
+    };
+    let deny = json!({
+        "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",
+        "metadata": { "name": "deny", "namespace": namespace },
+        "spec": { "podSelector": {}, "policyTypes": ["Egress"] },
+    });
+    apply(env, &deny).await?;
+    has_types("Ingress").await?;
+    kubectl(env, &format!("-n {namespace} delete netpol deny")).await?;
+    has_types("Ingress Egress").await
 }
 
 async fn check_extra_rules(
@@ -161,6 +206,7 @@ async fn check_extra_rules(
         "restrictEgress": true,
         "allowTo": [{ "cidr": format!("{}/32", neighbour.ip), "ports": ports }],
     });
+    worker.reaches(&neighbour.ip, &[API]).await?;
     configure(member.cluster, rules).await?;
     neighbour.reaches(&worker.ip, &[KUBELET]).await?;
     neighbour.is_denied(&member.ip, &[2379]).await?;
@@ -168,7 +214,7 @@ async fn check_extra_rules(
     worker.reaches(&neighbour.ip, &[KUBELET]).await
 }
 
-/// A node port is open only while its Service is a LoadBalancer.
+/// A node port is open to Pods only while its Service is a LoadBalancer without source ranges.
 async fn check_published_port(
     guest: &Cluster<'_>,
     neighbour: &Machine<'_>,
@@ -180,14 +226,21 @@ async fn check_published_port(
     let port = serde_json::from_value(
         json!(services.get("isolated").await?.spec)["ports"][0]["nodePort"].take(),
     )?;
-    neighbour.reaches(&worker.ip, &[port]).await?;
-    app::expose(
-        &services,
-        "isolated",
-        &json!({ "spec": { "type": "NodePort" } }),
-    )
-    .await?;
-    neighbour.is_denied(&worker.ip, &[port]).await?;
+    for (spec, is_open) in [
+        (
+            json!({ "loadBalancerSourceRanges": ["203.0.113.0/24"] }),
+            false,
+        ),
+        (json!({}), true),
+        (json!({ "type": "NodePort" }), false),
+    ] {
+        app::expose(&services, "isolated", &json!({ "spec": spec })).await?;
+        if is_open {
+            neighbour.reaches(&worker.ip, &[port]).await?;
+        } else {
+            neighbour.is_denied(&worker.ip, &[port]).await?;
+        }
+    }
     services
         .delete("isolated", &kube::api::DeleteParams::default())
         .await?;
@@ -196,7 +249,6 @@ async fn check_published_port(
 
 /// A guest with restricted egress is created, live-migrated, backed up and restored.
 pub(super) async fn operate_isolated_guest(env: &TestEnv) -> Result<()> {
-    let _engine = PolicyEngine::start(env.infra()?).await?;
     let guest = &Cluster::new(env, "isolated", "g");
     let mut spec = migratable_spec(1);
     merge(
@@ -206,12 +258,7 @@ pub(super) async fn operate_isolated_guest(env: &TestEnv) -> Result<()> {
     guest.apply(1, &spec).await?;
     guest.wait_until_healthy(1, 1).await?;
     let worker = Machine::of(guest, "general").await?;
-    let operator = kubectl(
-        env,
-        &format!("-n {SYSTEM} get pod -o jsonpath={{.items[0].status.podIP}}"),
-    )
-    .await?;
-    worker.is_denied(&operator, &[8081]).await?;
+    wait_for_isolation(guest, "True", "IsolationEnforced").await?;
 
     migrate(guest, &worker.name).await?;
     check_pod_network(guest).await?;
@@ -219,9 +266,7 @@ pub(super) async fn operate_isolated_guest(env: &TestEnv) -> Result<()> {
     restore::restore(guest, &["--backup=isolated"]).await?;
     guest.wait_until_healthy(1, 1).await?;
 
-    worker.is_denied(&operator, &[8081]).await?;
-    configure(guest, json!({ "restrictEgress": false })).await?;
-    worker.reaches(&operator, &[8081]).await?;
+    wait_for_isolation(guest, "True", "IsolationEnforced").await?;
     guest.delete().await?;
     let left = kubectl(env, "-n isolated get networkpolicy -o name").await?;
     ensure!(left.is_empty(), "{left}");

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use guestcluster_infra::progress::Progress;
-use guestcluster_infra::tools::{Release, ensure_cluster_api, ensure_policy_engine};
+use guestcluster_infra::tools::{Release, ensure_cluster_api};
 use guestcluster_infra::up::UpOptions;
 
 use super::{Needs, Scenario};
@@ -118,13 +118,6 @@ impl Group {
 
     /// Builds what the scenarios need besides the infrastructure.
     pub fn build(&self, project: &Path, progress: &Progress) -> anyhow::Result<()> {
-        if self
-            .scenarios
-            .iter()
-            .any(|s| s.needs == Needs::PolicyEngine)
-        {
-            ensure_policy_engine(progress)?;
-        }
         if self.scenarios.iter().any(|s| s.needs == Needs::ClusterApi) {
             ensure_cluster_api(progress)?;
         }

@@ -3,8 +3,9 @@
 use anyhow::{Result, anyhow, ensure};
 use guestcluster_api::spec::Image;
 use guestcluster_capacity::Quantity;
+use guestcluster_operator::cache::isolation::host_addresses;
 use guestcluster_planner::baking::{BakeSettings, network_data, source_in};
-use guestcluster_planner::site::request_early_address;
+use guestcluster_planner::site::{request_early_address, site_egress};
 use serde_json::{Value, json};
 
 use super::LiveOptions;
@@ -34,6 +35,10 @@ pub struct Site {
     /// Empty if the builder needs a password to reach them.
     pub servers: Vec<String>,
     pub checksum_files: Vec<String>,
+    /// The one of `servers` that has the images of Kubernetes.
+    pub registry: Option<String>,
+    /// Limits the client like a guest, unless the chart turns that off.
+    pub egress_policy: Option<Value>,
     /// The chart value `nodeImages`, with its defaults.
     node_images: Value,
     storage: Value,
@@ -86,6 +91,8 @@ impl Site {
             checksum_files: settings
                 .checksum_files(options.kubernetes_version.as_deref())
                 .map_err(|error| anyhow!("--kubernetes-version: {error}"))?,
+            registry: (node_images["proxySecret"] == "").then(|| settings.registry()),
+            egress_policy: egress_policy(cluster),
             node_images,
             storage,
             binds_late: class
@@ -143,6 +150,7 @@ impl Site {
             ("role", name.to_owned()),
             ("sources", self.servers.join(" ")),
             ("checksums", self.checksum_files.join(" ")),
+            ("registry", self.registry.clone().unwrap_or_default()),
             (
                 "proxy",
                 self.node_images["proxy"]
@@ -246,6 +254,24 @@ fn balancer(cluster: &Snapshot, guest: &PlannedGuest) -> Option<Value> {
     request_early_address(&mut balancer);
     let is_on_hosts = load_balancer::behaviour(cluster).is_ok_and(|site| site.is_on_hosts(None));
     (!is_on_hosts).then_some(balancer)
+}
+
+fn egress_policy(cluster: &Snapshot) -> Option<Value> {
+    let settings = cluster.settings();
+    let mut closed = settings.infra_pod_ranges;
+    for host in cluster.nodes.iter().flatten() {
+        let cidrs = host.spec.pod_cidrs.iter();
+        closed
+            .extend(cidrs.filter_map(|text| text.parse::<guestcluster_planner::cidr::Cidr>().ok()));
+        closed.extend(host_addresses(host));
+    }
+    let mut rules = site_egress(&settings.isolation, &closed);
+    rules.push(json!({ "to": [{ "podSelector": {} }] }));
+    let spec = json!({
+        "podSelector": { "matchLabels": { ROLE: "client" } }, "policyTypes": ["Egress"], "egress": rules,
+    });
+    let policy = object(("networking.k8s.io/v1", "NetworkPolicy"), "client", &spec);
+    settings.isolation.enabled.then_some(policy)
 }
 
 /// Closes the server's second port.

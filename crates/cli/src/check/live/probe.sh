@@ -143,6 +143,10 @@ else
     if reach pod-ip "$server"; then
         measure_mtu
         watch_policy
+        # The client is now isolated like a guest.
+        resolve
+        sources=$registry checksums=''
+        download
     fi
     report awaits-policy no
 fi

@@ -183,13 +183,38 @@ fn policy(report: &Report) -> Option<Outcome> {
         }
         ("yes", _) => Outcome::warn(
             "a NetworkPolicy also closed the port that it allows",
-            "keep the CNI from masquerading traffic between Pods, or leave network.isolation off",
+            "keep the CNI from masquerading traffic between Pods, or set the chart value isolation.enabled to false",
         ),
         _ => Outcome::warn(
-            "NetworkPolicies are not enforced, so network.isolation has no effect",
+            "NetworkPolicies are not enforced, so guests are not isolated",
             "use a CNI that enforces them, or install kube-network-policies",
         ),
     })
+}
+
+/// Compares what a VM reaches under a guest's egress rules with what one reaches without them.
+pub fn egress(site: &Site, unrestricted: &Report, isolated: &Report) -> Outcome {
+    const FIX: &str =
+        "list it in the chart value isolation.allowTo, with its Pods' namespace or its hosts' CIDR";
+    if site.egress_policy.is_none() || isolated.get("denied") == Some("no") {
+        return Outcome::pass("nothing limits the egress of guests");
+    }
+    let registry = site.registry.as_deref();
+    let targets = [("dns", "the DNS server")].into_iter();
+    let mut reached = Vec::new();
+    for (key, name) in targets.chain(registry.zip(registry)) {
+        match (unrestricted.get(key), isolated.get(key)) {
+            (_, Some("yes")) => reached.push(name),
+            (Some("yes"), Some(_)) => {
+                return Outcome::fail(format!("an isolated VM cannot reach {name}"), FIX);
+            }
+            _ => {
+                let fix = "resolve the findings `dns`, `cluster-ip` and `downloads`";
+                return Unknown::new(format!("{name} was not tried"), fix).into();
+            }
+        }
+    }
+    Outcome::pass(format!("an isolated VM reaches {}", reached.join(" and ")))
 }
 
 #[cfg(test)]
@@ -232,6 +257,27 @@ mod tests {
             all.extend(of_client(&report));
             all.retain(|finding| finding.check == check);
             assert!(render(&all).contains(expected), "{entries}: {all:?}");
+        }
+    }
+
+    #[test]
+    fn blames_isolation_only_for_what_works_without_it() {
+        let mut site = Site::default();
+        site.egress_policy = Some(serde_json::Value::Null);
+        site.registry = Some("mirror".to_owned());
+        let report = |entries: &str| Report::parse(&entries.replace(' ', "\nguestcluster-check: "));
+        let works = " dns=yes; mirror=yes;";
+        for (unrestricted, isolated, expected) in [
+            (works, works, "reaches the DNS server and mirror"),
+            (works, " dns=no; mirror=timeout;", "cannot reach the DNS"),
+            (works, " dns=yes; mirror=timeout;", "cannot reach mirror"),
+            (" dns=yes; mirror=no;", " dns=yes; mirror=no;", "UNKNOWN"),
+        ] {
+            let found = Finding {
+                check: "isolated-egress",
+                outcome: egress(&site, &report(unrestricted), &report(isolated)),
+            };
+            assert!(render(&[found]).contains(expected), "{isolated}");
         }
     }
 }

@@ -211,6 +211,7 @@ fn severity(
         | ConditionType::MtuVerified
         | ConditionType::NodesHealthy
         | ConditionType::ControllersAvailable
+        | ConditionType::NetworkIsolated
         | ConditionType::InSync => match (was, &*after.status) {
             (_, "False") => Severity::Warning,
             ("False", "True") => Severity::Normal,

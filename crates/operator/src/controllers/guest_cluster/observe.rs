@@ -57,6 +57,7 @@ impl Controller {
         observed.infra =
             infra::without_hosts(&self.stores, &self.states.snapshots, &self.settings, scope);
         observed.infra.drains = self.analyzer.drains();
+        super::isolation::observe(&self.states, scope, &mut observed, state);
         let services = load_balancers::observe::observe(guests, scope, &mut observed, state);
         Box::pin(services).await;
         let reader = drift::Reader {

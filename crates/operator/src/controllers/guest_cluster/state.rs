@@ -55,6 +55,8 @@ pub struct ClusterState {
     pub load_balancers: super::load_balancers::state::State,
     /// Certificate requests and public keys.
     pub security: super::security::state::State,
+    /// Whether the guest's NetworkPolicy is enforced.
+    pub isolation: super::isolation::State,
     /// Writes that failed.
     pub failed_writes: FailedWrites,
     /// Why user-data cannot be rendered, by pool.

@@ -195,6 +195,10 @@ impl Triggers {
         self.clusters_in(quota.metadata.namespace.as_deref().unwrap_or_default());
     }
 
+    pub(super) fn in_namespace<K: kube::Resource>(&self, object: &K) {
+        self.clusters_in(object.meta().namespace.as_deref().unwrap_or_default());
+    }
+
     pub(super) fn all_clusters(&self) {
         for cluster in self.keys(|_| true) {
             let wait = if self.states.is_settled(&cluster) {

@@ -13,7 +13,12 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     }
     let Some(policy) = manifests::network_policy(context.desired, context.observed) else {
         for (name, policy) in existing {
-            plan.delete(Kind::NetworkPolicy, name, &policy.meta, "isolation is off");
+            plan.delete(
+                Kind::NetworkPolicy,
+                name,
+                &policy.meta,
+                "it would restrict nothing",
+            );
         }
         return Flow::Next;
     };

@@ -5,9 +5,12 @@ use guestcluster_api::spec::Cni;
 use guestcluster_api::status::AddonPhase;
 
 use crate::facts::verdict::{Facts, Verdict, no, unknown, yes};
+use crate::manifests::security::policy_engine::is_enabled;
+use crate::model::security::POLICY_ENGINE;
 
 pub(crate) fn is_in_use(facts: &Facts<'_>) -> bool {
-    facts.desired.security.network_policies || facts.observed.security.has_policies == Some(true)
+    facts.desired.security.network_policies == Some(true)
+        || facts.observed.security.has_policies == Some(true)
 }
 
 pub(crate) fn enforced(facts: &Facts<'_>) -> Verdict {
@@ -19,8 +22,8 @@ pub(crate) fn enforced(facts: &Facts<'_>) -> Verdict {
         );
     }
     let mut addons = facts.status.addons.iter();
-    let engine = addons.find(|addon| addon.name == "builtin.network-policies");
-    if !facts.desired.security.network_policies {
+    let engine = addons.find(|addon| addon.name == POLICY_ENGINE);
+    if !is_enabled(facts.desired, facts.observed) {
         // Status lists an add-on until its objects are gone.
         if engine.is_some() {
             return unknown(
@@ -29,8 +32,8 @@ pub(crate) fn enforced(facts: &Facts<'_>) -> Verdict {
                  AddonsReady condition",
             );
         }
-        let advice = "The guest has NetworkPolicies, and flannel enforces none: set \
-                      spec.security.networkPolicies, unless you run a policy engine of your own";
+        let advice = "The guest has NetworkPolicies, and flannel enforces none: remove \
+                      spec.security.networkPolicies: false, unless you run a policy engine of your own";
         return match facts.observed.security.has_policies {
             Some(true) => no(Reason::PoliciesNotEnforced, advice),
             Some(false) => unknown(

@@ -6,16 +6,20 @@ use serde_json::{Value, json};
 use crate::manifests::flannel;
 use crate::model::default_images::POLICY_ENGINE;
 use crate::model::desired::Desired;
+use crate::model::observed::Observed;
 
 const NAME: &str = "guestcluster-network-policies";
 const QUEUE: &str = "98";
 
-pub(crate) fn is_enabled(desired: &Desired) -> bool {
-    desired.security.network_policies && desired.cni == Cni::Flannel
+/// The engine outlasts the guest's last policy, so that the next one takes effect at once.
+pub(crate) fn is_enabled(desired: &Desired, observed: &Observed) -> bool {
+    let is_needed =
+        desired.source.has_policy_engine || observed.security.has_policies == Some(true);
+    desired.security.network_policies.unwrap_or(is_needed) && desired.cni == Cni::Flannel
 }
 
-pub(crate) fn objects(desired: &Desired) -> Vec<Value> {
-    if !is_enabled(desired) {
+pub(crate) fn objects(desired: &Desired, observed: &Observed) -> Vec<Value> {
+    if !is_enabled(desired, observed) {
         return Vec::new();
     }
     let metadata = json!({ "name": NAME, "namespace": "kube-system" });

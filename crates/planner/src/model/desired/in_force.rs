@@ -15,7 +15,7 @@ use super::requests::Requests;
 use super::{Desired, Settings, SpecErrors};
 use crate::model::newer_settings::Usage;
 use crate::model::revision::inferred::{digest, reverted};
-use crate::model::{access, baking, revision};
+use crate::model::{access, baking, revision, security};
 
 /// A class may also reject something else, such as its own next revision or an earlier edit.
 fn rejected_edit(cluster: &GuestCluster) -> Option<Box<Rejection>> {
@@ -35,6 +35,8 @@ pub struct Source {
     pub(crate) usage: Usage,
     /// `status.defaultImages`.
     pub(crate) default_images: BTreeMap<String, String>,
+    /// `status.addons` lists the NetworkPolicy engine, and not as being removed.
+    pub(crate) has_policy_engine: bool,
     pub(crate) requests: Requests,
     /// The baked image in force, once status has chosen one.
     pub(crate) node_image: Option<NodeImageStatus>,
@@ -94,6 +96,7 @@ impl Source {
             default_images: status
                 .map(|status| status.default_images.clone())
                 .unwrap_or_default(),
+            has_policy_engine: status.is_some_and(security::has_policy_engine),
             requests: Requests::of(cluster),
             node_image: baking::in_force(cluster).cloned(),
             next_node_image: status

@@ -65,6 +65,7 @@ pub(crate) fn from_stores(stores: &Stores, scope: &Scope<'_>) -> Observed {
             &of_cluster(&stores.network_policies, key, uid),
             convert::network_policy,
         ),
+        isolation: crate::cache::isolation::of_namespace(stores, &key.namespace),
         image_shared: scope.desired.identity.deleting && image_shared(stores, scope),
         stale_images: stale_images(stores, scope),
         disks,

@@ -88,7 +88,8 @@ async fn read_guest(reader: Reader<'_>, observed: &Observed, state: &mut State) 
             .map(|error| first.unwrap_or_else(|| format!("{:.600}", error.explain())));
         found.requests = listed.ok();
     }
-    found.has_policies = if desired.cni == Cni::Flannel && !desired.security.network_policies {
+    let is_on = desired.security.network_policies == Some(true);
+    found.has_policies = if desired.cni == Cni::Flannel && !is_on {
         guest_api::has_network_policies(&guest)
             .await
             .ok()
