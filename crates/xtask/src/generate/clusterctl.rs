@@ -182,6 +182,16 @@ mod tests {
         assert_eq!(tenant, before);
     }
 
+    /// A restart resets a containerDisk, and with it etcd.
+    #[test]
+    fn default_template_has_disks_that_last() {
+        let components = Project::current().unwrap().path(COMPONENTS);
+        let read = |name| fs::read_to_string(components.with_file_name(name)).unwrap();
+        let default = read("cluster-template.yaml");
+        assert!(default.contains("dataVolumeTemplates") && !default.contains("containerDisk"));
+        assert_eq!(default, read("cluster-template-persistent-storage.yaml"));
+    }
+
     #[test]
     fn keeps_properties_named_description() {
         let mut schema = json!({

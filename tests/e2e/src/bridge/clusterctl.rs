@@ -289,16 +289,16 @@ impl<'a> Clusterctl<'a> {
             .await
     }
 
-    /// Applies the persistent-storage flavor and dry-runs the default one.
+    /// Applies the default template and dry-runs the persistent-storage flavor.
     async fn create_guest(&self) -> anyhow::Result<()> {
         self.env
             .kubectl(&["create", "namespace", NAMESPACE])
             .await?;
         let apply = ["apply", "--server-side", "--validate=strict", "-f", "-"];
         let dry_run = [&apply[..], &["--dry-run=server"]].concat();
-        let others = self.generate(&[]).await?;
+        let others = self.generate(&["--flavor", "persistent-storage"]).await?;
         self.env.kubectl_with(&dry_run, &others).await?;
-        let guest = self.generate(&["--flavor", "persistent-storage"]).await?;
+        let guest = self.generate(&[]).await?;
         self.env.kubectl_with(&apply, &guest).await.map(drop)
     }
 
