@@ -20,7 +20,11 @@
 
 # Unless it is turned off, the engine stays once it has run, so that the next policy takes effect at once.
 - cases: [security.networkPolicies]
-  lines: ["network-policies", "status NetworkPoliciesEnforced is"]
+  lines:
+    - network-policies
+    - status NetworkPoliciesEnforced is
+    - status AddonsReady is "True Available", expected "True NoAddons"
+    - status/addons is nothing, expected {}
 
 # Only a Service's first manifest names the IP family, which the API server then keeps.
 - cases: [""]
