@@ -82,8 +82,8 @@ fn check(base: &str, circumstances: Circumstances, select: fn(&mut Vec<Case<'_>>
         for fields in std::iter::from_fn(|| queue.lock().unwrap().next()) {
             let mut run = Run::default();
             for case in fields.iter().flatten() {
-                let (mut lines, world) = run.case(case.edit, case.circumstance);
-                lines.retain(|line| !intended.iter().any(|entry| entry.covers(&case.name, line)));
+                let (findings, world) = run.case(case.edit, case.circumstance);
+                let lines = findings.unintended(&case.name, &intended);
                 if count == 1 {
                     println!("{}\n{}", world.log(), serde_json::json!(world.status()));
                 }

@@ -22,7 +22,7 @@ use guestcluster_api::updates::immutable_values;
 use serde_json::Value;
 
 pub use circumstance::{Circumstance, Origin, Run};
-pub use compare::Intended;
+pub use compare::{Findings, Intended};
 pub use fields::{Field, Samples};
 pub use guest::offering_samples;
 

@@ -8,7 +8,7 @@ use guestcluster_api::{ConditionType, GuestClusterSpec};
 use guestcluster_planner::machines::POST_COMMANDS_PERIOD;
 use serde_json::Value;
 
-use super::compare::{differences, losses};
+use super::compare::{Findings, differences, losses};
 use super::guest::{apply, finish, fresh, is_finished, running, spec, split};
 use super::{Edit, waiting};
 use crate::pairs::{Operation, run, settle};
@@ -91,7 +91,7 @@ pub struct Run {
     fresh: BTreeMap<String, Rc<(World, Contents)>>,
     twins: waiting::Twins,
     /// What went wrong in the current case.
-    problems: Vec<String>,
+    findings: Findings,
 }
 
 impl Run {
@@ -104,11 +104,13 @@ impl Run {
     }
 
     fn ensure(&mut self, holds: bool, problem: &str) {
-        self.problems.extend((!holds).then(|| problem.to_owned()));
+        self.findings
+            .faults
+            .extend((!holds).then(|| problem.to_owned()));
     }
 
     /// Returns what went wrong, and the guest.
-    pub fn case(&mut self, edit: &Edit, circumstance: Circumstance) -> (Vec<String>, World) {
+    pub fn case(&mut self, edit: &Edit, circumstance: Circumstance) -> (Findings, World) {
         if let Circumstance::Beside(operation, origin) = circumstance {
             return self.twins.compare(edit, operation, origin);
         }
@@ -127,7 +129,8 @@ impl Run {
             Circumstance::Reverted => go_halfway(&mut world, edit),
             Circumstance::Revised => revise(&mut world, edit),
             Circumstance::Waiting(origin) | Circumstance::Beside(_, origin) => self
-                .problems
+                .findings
+                .differences
                 .extend(waiting::wait(&mut world, edit, origin)),
             Circumstance::Blocked => self.block(&mut world, edit),
         }
@@ -150,23 +153,27 @@ impl Run {
         ) {
             self.restore(&mut world, circumstance);
         }
-        self.problems.extend(world.violations().first().cloned());
+        self.findings
+            .faults
+            .extend(world.violations().first().cloned());
         if is_finished(&world) {
             let expected = self.fresh(last);
-            self.problems
+            self.findings
+                .faults
                 .extend(world.unfinished_work().map(str::to_owned));
-            self.problems
+            self.findings
+                .differences
                 .extend(differences(&world.contents(), &expected.1));
         } else {
             let (plan, _) = world.dry_run();
             let (cause, action) = (plan.holds.first(), plan.actions.first());
-            self.problems.push(format!(
+            self.findings.faults.push(format!(
                 "the guest does not settle: {:?} {:?}",
                 cause.map(|hold| &hold.message),
                 action.map(guestcluster_planner::Action::id)
             ));
         }
-        (std::mem::take(&mut self.problems), world)
+        (std::mem::take(&mut self.findings), world)
     }
 
     fn hibernate(&mut self, world: &mut World, edit: &Edit) {
@@ -226,7 +233,9 @@ impl Run {
         settle(world);
         // A pool that is removed needs no new machine.
         if !world.is_up_to_date() {
-            self.problems.extend(losses(&world.contents(), &before.1));
+            self.findings
+                .differences
+                .extend(losses(&world.contents(), &before.1));
         }
         world.set(Fault::ClonesHang, false);
     }

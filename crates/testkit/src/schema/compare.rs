@@ -6,6 +6,24 @@ use serde::Deserialize;
 
 use crate::world::Contents;
 
+/// What a case found.
+#[derive(Debug, Default)]
+pub struct Findings {
+    /// Differences from the expected guest.
+    pub differences: Vec<String>,
+    /// Broken invariants and failed checks, which no entry of `differences.yaml` excuses.
+    pub faults: Vec<String>,
+}
+
+impl Findings {
+    /// Returns the faults, and the differences that are not intended for this case.
+    pub fn unintended(mut self, case: &str, intended: &[Intended]) -> Vec<String> {
+        self.differences
+            .retain(|line| !intended.iter().any(|entry| entry.covers(case, line)));
+        [self.faults, self.differences].concat()
+    }
+}
+
 /// An entry of `differences.yaml`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -17,11 +35,19 @@ pub struct Intended {
 impl Intended {
     /// Reads the file.
     pub fn load() -> Vec<Self> {
-        serde_saphyr::from_str(include_str!("differences.yaml")).unwrap()
+        let all: Vec<Self> = serde_saphyr::from_str(include_str!("differences.yaml")).unwrap();
+        for entry in &all {
+            let is_specific = |line: &String| line.contains(char::is_alphabetic);
+            assert!(
+                entry.lines.iter().all(is_specific),
+                "{entry:?} matches every line"
+            );
+        }
+        all
     }
 
     /// Whether this case may have this difference.
-    pub fn covers(&self, case: &str, line: &str) -> bool {
+    fn covers(&self, case: &str, line: &str) -> bool {
         let matches = |text: &str, pattern: &String| {
             pattern
                 .split('*')
@@ -59,4 +85,25 @@ pub(super) fn losses(actual: &Contents, before: &Contents) -> Vec<String> {
     let lost = before.iter().filter(is_lost);
     lost.map(|(path, _)| format!("meanwhile, {}", describe(path, actual, before)))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Findings, Intended};
+
+    #[test]
+    fn no_entry_excuses_a_fault() {
+        let intended = [Intended {
+            cases: vec![String::new()],
+            lines: vec!["quorum".to_owned()],
+        }];
+        let findings = Findings {
+            differences: vec!["quorum differs".to_owned(), "disks differ".to_owned()],
+            faults: vec!["quorum is lost".to_owned()],
+        };
+        assert_eq!(
+            findings.unintended("any", &intended),
+            ["quorum is lost", "disks differ"]
+        );
+    }
 }

@@ -110,7 +110,7 @@
 
 # These scale the pool of the new name, whose machines may have another size. It does not exist yet.
 - cases: ["workers[].name*Beside(Scale", "workers[].name*Beside(RejectedEdit"]
-  lines: [""]
+  lines: [prod-general-N]
 
 # A group is not bound while the issuer that it is meant for waits.
 - cases: [oidc.issuerURL*Beside(RemoveGroup]

@@ -6,7 +6,7 @@ use guestcluster_api::updates::Effect;
 use guestcluster_planner::upkeep::rollout_progress;
 use serde_json::{Value, json};
 
-use super::compare::differences;
+use super::compare::{Findings, differences};
 use super::guest::{fresh, spec, split};
 use super::{Edit, Origin};
 use crate::pairs::{Operation, run, settle};
@@ -92,12 +92,29 @@ fn with_pools(json: &Value, origin: Origin) -> Value {
     json
 }
 
-/// Returns the behaviour after the operation, after its undo, and after an undo during its first drain.
-fn play(world: &mut World, operation: Operation) -> Vec<(&'static str, Contents)> {
-    let undo = |world: &mut World| {
+/// A guest at one point of an operation.
+struct Stage {
+    name: &'static str,
+    behaviour: Contents,
+    violation: Option<String>,
+}
+
+impl Stage {
+    fn of(name: &'static str, world: &World) -> Self {
+        Self {
+            name,
+            behaviour: behaviour(world),
+            violation: world.violations().first().cloned(),
+        }
+    }
+}
+
+/// Returns the guest after the operation, after its undo, and after an undo during its first drain.
+fn play(world: &mut World, operation: Operation) -> Vec<Stage> {
+    let undo = |name, world: &mut World| {
         operation.undo().iter().for_each(|step| world.step(*step));
         settle(world);
-        behaviour(world)
+        Stage::of(name, world)
     };
     operation.start().iter().for_each(|step| world.step(*step));
     world.reconcile(ReconcileFault::None);
@@ -111,10 +128,10 @@ fn play(world: &mut World, operation: Operation) -> Vec<(&'static str, Contents)
             draining.get_or_insert_with(|| world.clone());
         }
     });
-    let mut all = vec![("done", behaviour(world))];
+    let mut all = vec![Stage::of("done", world)];
     if !operation.undo().is_empty() {
-        all.push(("undone", undo(world)));
-        all.extend(draining.map(|mut world| ("cancelled", undo(&mut world))));
+        all.push(undo("undone", world));
+        all.extend(draining.map(|mut world| undo("cancelled", &mut world)));
     }
     all
 }
@@ -123,17 +140,17 @@ fn play(world: &mut World, operation: Operation) -> Vec<(&'static str, Contents)
 #[derive(Default)]
 pub(super) struct Twins {
     frozen: BTreeMap<String, World>,
-    played: BTreeMap<(String, Operation), Vec<(&'static str, Contents)>>,
+    played: BTreeMap<(String, Operation), Vec<Stage>>,
 }
 
 impl Twins {
-    /// Returns the differences, and the guest with the edit.
+    /// Returns what went wrong, and the guest with the edit.
     pub(super) fn compare(
         &mut self,
         edit: &Edit,
         operation: Operation,
         origin: Origin,
-    ) -> (Vec<String>, World) {
+    ) -> (Findings, World) {
         let [before, after] = [&edit.before, &edit.after].map(|json| with_pools(json, origin));
         let key = format!("{origin:?} {before}");
         let twin = self.frozen.entry(key.clone()).or_insert_with(|| {
@@ -148,15 +165,24 @@ impl Twins {
         let mut world = twin.clone();
         world.set_logging(true);
         freeze_with(&mut world, &after, origin);
-        let mut lines = Vec::new();
-        for ((when, actual), (_, expected)) in play(&mut world, operation).iter().zip(expected) {
-            lines.extend(
-                differences(actual, expected)
-                    .iter()
-                    .map(|line| format!("{when}: {line}")),
-            );
+        let actual = play(&mut world, operation);
+        let mut findings = Findings::default();
+        let [had, wanted] = [&actual, &*expected]
+            .map(|stages| stages.iter().map(|stage| stage.name).collect::<Vec<_>>());
+        if had != wanted {
+            let line = format!("the stages are {had:?}, expected {wanted:?}");
+            findings.differences.push(line);
         }
-        lines.extend(world.violations().first().cloned());
-        (lines, world)
+        for (actual, expected) in actual.iter().zip(&*expected) {
+            let lines = differences(&actual.behaviour, &expected.behaviour).into_iter();
+            let lines = lines.map(|line| format!("{}: {line}", actual.name));
+            findings.differences.extend(lines);
+        }
+        let stages = actual.iter().chain(&*expected);
+        findings
+            .faults
+            .extend(stages.filter_map(|stage| stage.violation.clone()));
+        findings.faults.dedup();
+        (findings, world)
     }
 }
