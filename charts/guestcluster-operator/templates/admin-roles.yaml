@@ -1,4 +1,4 @@
-{{- if dig "adminRoles" true .Values.rbac }}
+{{- if .Values.rbac.adminRoles }}
 # Exempts its subjects from the tenant limits. It takes effect only through a ClusterRoleBinding.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

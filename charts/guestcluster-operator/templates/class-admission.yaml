@@ -1,4 +1,4 @@
-{{- if and .Values.admission.enabled (ne (dig "tenants" "Enforce" .Values.admission) "Off") }}
+{{- if and .Values.admission.enabled (ne .Values.admission.tenants "Off") }}
 {{- $name := printf "%s-classes" (include "operator.name" .) }}
 # A rejected edit falls back to the spec in status.class. Until the operator has recorded one, an edit
 # would become that spec.

@@ -1,4 +1,4 @@
-{{- if (.Values.dashboards).enabled }}
+{{- if .Values.dashboards.enabled }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -6,7 +6,7 @@ metadata:
   namespace: {{ .Values.dashboards.namespace | default .Release.Namespace }}
   labels:
     {{- include "operator.labels" . | nindent 4 }}
-    {{- with .Values.dashboards.labels | default (dict "grafana_dashboard" "1") }}
+    {{- with .Values.dashboards.labels }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
   {{- with .Values.dashboards.annotations }}

@@ -8,7 +8,7 @@ optional.ofNonZeroValue({{ replace "." ".?" . }}.orValue(dyn('')))
 {{ . }}.transformList(i, name, i <= 5, i < 5 ? string(name) : 'and ' + string(size({{ . }}) - 5) + ' more').join(', ')
 {{- end }}
 
-{{- if and .Values.admission.enabled (dig "warnings" true .Values.admission) }}
+{{- if and .Values.admission.enabled .Values.admission.warnings }}
 {{- $name := printf "%s-data-loss" (include "operator.name" .) }}
 
 {{- /* What a machine is made from, by field, as CEL over `spec`, `pool` and the pool's `name`. */}}

@@ -143,7 +143,7 @@
 {{- end }}
 
 {{- /* Only Off turns them off. `helm upgrade --reuse-values` keeps Audit, which was the default of 0.3.0. */}}
-{{- $off := eq (dig "deletions" "" .Values.admission) "Off" }}
+{{- $off := eq .Values.admission.deletions "Off" }}
 {{- $secrets := dict "apiVersion" "v1" "kind" "Secret" }}
 {{- $workers := dict "matchLabels" (dict "guestcluster.dev/secret" "user-data" "guestcluster.dev/role" "worker") }}
 {{- $cas := dict "matchLabels" (dict "guestcluster.dev/secret" "authority") }}

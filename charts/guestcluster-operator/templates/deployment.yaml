@@ -52,32 +52,26 @@ spec:
           args:
             - --log-level={{ .Values.logLevel }}
             - --unhealthy-after={{ .Values.unhealthyAfter }}
-            {{- if ne (.Values.guestMetricsInterval | default "5m") "5m" }}
             - --guest-metrics-interval={{ .Values.guestMetricsInterval }}
-            {{- end }}
             {{- if .Values.capkProvider.enabled }}
             - --capk-provider
             {{- end }}
-            {{- with (.Values.backup).etcdRepository }}
+            {{- with .Values.backup.etcdRepository }}
             - --etcd-repository={{ . }}
             {{- end }}
-            {{- with (.Values.backup).proxy }}
+            {{- with .Values.backup.proxy }}
             - {{ printf "--backup-proxy=%s" . | quote }}
             {{- range $.Values.backup.noProxy }}
             - {{ printf "--backup-no-proxy=%s" . | quote }}
             {{- end }}
             {{- end }}
             {{- with .Values.loadBalancers }}
-            {{- if hasKey . "maxPerGuest" }}
             - --max-load-balancers={{ .maxPerGuest }}
-            {{- end }}
-            {{- if hasKey . "maxPortsPerGuest" }}
             - --max-load-balancer-ports={{ .maxPortsPerGuest }}
-            {{- end }}
             {{- if .forceClusterTrafficPolicy }}
             - --force-cluster-traffic-policy
             {{- end }}
-            {{- if ne (.hostAddresses | default "Detect") "Detect" }}
+            {{- if ne .hostAddresses "Detect" }}
             - --load-balancers-on-hosts={{ eq .hostAddresses "Always" }}
             {{- end }}
             {{- range .reservedHostPorts }}
@@ -91,19 +85,19 @@ spec:
             {{- range .allowedStorageClasses }}
             - --csi-storage-class={{ . }}
             {{- end }}
-            - --csi-allow-default-storage-class={{ dig "allowDefaultStorageClass" true . }}
-            - --csi-pull-policy={{ dig "imagePullPolicy" "IfNotPresent" . }}
+            - --csi-allow-default-storage-class={{ .allowDefaultStorageClass }}
+            - --csi-pull-policy={{ .imagePullPolicy }}
             {{- range $name, $image := .images }}
             {{- if $image }}
             - --csi-{{ kebabcase $name }}-image={{ $image }}
             {{- end }}
             {{- end }}
             {{- end }}
-            {{- if .Values.helperPods | default dict | values | compact }}
+            {{- if .Values.helperPods | values | compact }}
             - {{ toJson .Values.helperPods | printf "--helper-pods=%s" | quote }}
             {{- end }}
             {{- with .Values.isolation }}
-            {{- if or .allowFrom .allowTo (not (dig "enabled" true .)) }}
+            {{- if or .allowFrom .allowTo (not .enabled) }}
             - {{ toJson . | printf "--isolation=%s" | quote }}
             {{- end }}
             {{- end }}
@@ -119,10 +113,10 @@ spec:
             {{- range $name, $gateway := .Values.gateways }}
             - --gateway={{ $gateway.namespace }}/{{ $name }}={{ $gateway.domain }}
             {{- end }}
-            {{- with (.Values.autoscaler).repository }}
+            {{- with .Values.autoscaler.repository }}
             - --autoscaler-repository={{ . }}
             {{- end }}
-            {{- range (.Values.autoscaler).tags }}
+            {{- range .Values.autoscaler.tags }}
             - --autoscaler-tag={{ . }}
             {{- end }}
             {{- range .Values.infra.podCIDRs }}

@@ -1,4 +1,4 @@
-{{- if and .Values.admission.enabled (ne (dig "operator" "Enforce" .Values.admission) "Off") }}
+{{- if and .Values.admission.enabled (ne .Values.admission.operator "Off") }}
 {{- $name := printf "%s-writes" (include "operator.name" .) }}
 # Confines the operator's writes, because RBAC cannot select namespaces by label.
 apiVersion: admissionregistration.k8s.io/v1

@@ -1,5 +1,4 @@
-{{- /* `helm upgrade --reuse-values` from an older release lacks this value. */}}
-{{- if dig "controlPlanePriorityClass" "install" true .Values.AsMap }}
+{{- if .Values.controlPlanePriorityClass.install }}
 apiVersion: scheduling.k8s.io/v1
 kind: PriorityClass
 metadata:

@@ -13,7 +13,7 @@ spec:
   {{- $slos := (.Files.Get "files/slos.yaml" | fromYaml).groups }}
   {{- range $rule := (first $slos).rules }}
   {{- if eq (get $rule "record") "guestcluster:slo:objective" }}
-  {{- with get ($.Values.prometheusRule.objectives | default dict) $rule.labels.slo }}
+  {{- with get $.Values.prometheusRule.objectives $rule.labels.slo }}
   {{- $_ := set $rule "expr" (printf "vector(%v)" .) }}
   {{- end }}
   {{- end }}

@@ -1,4 +1,4 @@
-{{- if and .Values.admission.enabled (dig "warnings" true .Values.admission) }}
+{{- if and .Values.admission.enabled .Values.admission.warnings }}
 {{- $name := printf "%s-risky-args" (include "operator.name" .) }}
 {{- $list := .Files.Get "files/risky-args.yaml" | fromYaml }}
 {{- $keeps := printf "(before == after || flag[1] in %s && sets.contains(after.split(','), before.split(',')))" (toJson $list.additive) }}

@@ -3,13 +3,12 @@
 {{ . }}.split('.').transformList(i, part, int(part) * [16777216, 65536, 256, 1][i]).sum()
 {{- end }}
 
-{{- /* `helm upgrade --reuse-values` does not add new values, so they have defaults here too. */}}
-{{- if and .Values.admission.enabled (ne (dig "tenants" "Enforce" .Values.admission) "Off") }}
+{{- if and .Values.admission.enabled (ne .Values.admission.tenants "Off") }}
 {{- $name := printf "%s-tenants" (include "operator.name" .) }}
-{{- $priority := dig "tenantLimits" "maxPriority" 99999999 .Values.admission | int64 }}
-{{- $bandwidth := dig "tenantLimits" "maxMigrationBandwidth" "1Gi" .Values.admission }}
-{{- $validity := dig "tenantLimits" "minCertificateValidity" "24h" .Values.admission }}
-{{- $allowed := dig "allowedAnnotations" list (.Values.loadBalancers | default dict) | default list | toJson }}
+{{- $priority := .Values.admission.tenantLimits.maxPriority | int64 }}
+{{- $bandwidth := .Values.admission.tenantLimits.maxMigrationBandwidth }}
+{{- $validity := .Values.admission.tenantLimits.minCertificateValidity }}
+{{- $allowed := .Values.loadBalancers.allowedAnnotations | default list | toJson }}
 # Reserves for administrators the settings that affect other tenants. Unchanged values always pass.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy

@@ -3,7 +3,7 @@ Confines each guest's CSI controller to that guest's volumes, which are named CL
 CLUSTER-snap-ID. The controllers keep running without the operator.
 */}}
 {{- define "operator.csi.writes" }}
-  {{- $volumes := .root.Values.volumes | default dict }}
+  {{- $volumes := .root.Values.volumes }}
   failurePolicy: Fail
   matchConstraints:
     resourceRules:
@@ -62,7 +62,7 @@ CLUSTER-snap-ID. The controllers keep running without the operator.
     - expression: >-
         request.operation != 'CREATE' || variables.isSnapshot || (variables.new.spec.?storage.?storageClassName.hasValue() ?
         variables.new.spec.storage.storageClassName in {{ $volumes.allowedStorageClasses | default list | toJson }} :
-        {{ dig "allowDefaultStorageClass" true $volumes }})
+        {{ $volumes.allowDefaultStorageClass }})
       reason: Forbidden
       message: a CSI controller may use only the StorageClasses that the chart values under volumes allow
     - expression: >-

@@ -14,7 +14,6 @@ pub const DELETE_MACHINE: &str = "guestcluster.dev/delete-machine";
 /// Lets the Cluster Autoscaler resize a pool.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Autoscaling {
     /// Largest number of machines. `replicas` is the smallest.
     #[schemars(range(min = 1, max = 500))]
@@ -28,7 +27,6 @@ pub struct Autoscaling {
 /// The size that autoscaling has given a pool.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct AutoscalingStatus {
     /// Desired number of machines.
     pub replicas: u32,
@@ -55,7 +53,6 @@ pub struct AutoscalingStatus {
     printcolumn(name = "Requested", type_ = "integer", json_path = ".spec.replicas")
 )]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct MachineSetSpec {
     /// Name of the GuestCluster.
     #[schemars(length(max = 30))]

@@ -278,7 +278,6 @@ pub struct GuestClusterBackupStatus {
 
 /// The volume snapshots of a backup. They are taken once its file is stored.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct VolumeSnapshots {
     /// Number of volumes. Unset until the snapshots are requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -358,7 +357,6 @@ pub fn split_file(file: &str) -> Option<(&str, &str)> {
 /// What a backup Pod adds to its [`BackupResult`] if it describes an [`Earlier`] file.
 #[derive(Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct EarlierFile {
     /// Its path.
     pub file: String,

@@ -170,7 +170,6 @@ pub struct ClassVersion {
 
 /// The node image of the pools of one size.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct SizeImage {
     /// Name of one of `sizes`.
     #[schemars(length(min = 1, max = 63))]

@@ -3,17 +3,17 @@
 /// Declares an enum with its list of variants, their names in the API, and their descriptions.
 macro_rules! documented {
     (
-        #[doc = $about:literal] $(#[$attribute:meta])* $enum:ident, $list:ident: $type:ty $(, dereferenced by $star:tt)?;
-        $($(#[doc = $doc:literal])+ $name:ident $(as $text:literal)? $(= $number:literal)?,)+
+        #[doc = $about:literal] $(#[$attribute:meta])* $enum:ident;
+        $($(#[doc = $doc:literal])+ $name:ident $(as $text:literal)?,)+
     ) => {
         #[doc = $about]
         $(#[$attribute])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub enum $enum { $($(#[doc = $doc])+ $name $(= $number)?,)+ }
+        pub enum $enum { $($(#[doc = $doc])+ $name,)+ }
 
         impl $enum {
             /// All variants, in the order of status and of the reference page.
-            pub const $list: $type = $($star)? &[$(Self::$name,)+];
+            pub const ALL: &[Self] = &[$(Self::$name,)+];
 
             /// Returns the value in a condition.
             pub const fn as_str(self) -> &'static str {
@@ -30,10 +30,9 @@ macro_rules! documented {
 
 pub(crate) use documented;
 
-// The numbers keep the released discriminants, and with them `Ord`.
 documented! {
     /// Condition types of a GuestCluster.
-    ConditionType, VARIANTS: &'static [Self];
+    ConditionType;
     /// The guest is available as specified. Summarizes the other conditions.
     Ready,
     /// The operator is working towards the spec.
@@ -64,9 +63,9 @@ documented! {
     /// Every machine matches the current spec.
     UpToDate,
     /// No managed object was deleted or altered. Does not affect Ready.
-    InSync = 18,
+    InSync,
     /// A failed machine is being replaced, or is waiting to be.
-    Remediating = 14,
+    Remediating,
     /// Reconciliation is paused by spec.paused.
     Paused,
     /// The cluster is being deleted.
@@ -75,7 +74,7 @@ documented! {
     BackupHealthy,
     /// Full-size packets pass between the guest's hosts. Does not affect Ready.
     /// Absent until the guest uses this feature.
-    MtuVerified as "MTUVerified" = 19,
+    MtuVerified as "MTUVerified",
     /// The CSI controller runs and its StorageClasses are usable. Does not affect Ready.
     /// Absent until the guest uses this feature.
     VolumesReady,
@@ -110,7 +109,7 @@ documented! {
 
 documented! {
     /// Condition reasons of a GuestCluster.
-    Reason, ALL: &'static [Self];
+    Reason;
     /// Everything in the spec exists and is healthy.
     Available,
     /// Machines are being created or are booting.

@@ -196,7 +196,7 @@ impl MaintenanceState {
 
 documented! {
     /// Condition types of a HostMaintenance.
-    MaintenanceCondition, ALL: [Self; 4], dereferenced by *;
+    MaintenanceCondition;
     /// No guest machines remain on the host.
     Ready,
     /// The drain is pending or in progress.
@@ -209,7 +209,7 @@ documented! {
 
 documented! {
     /// Condition reasons of a HostMaintenance.
-    MaintenanceReason, ALL: [Self; 12], dereferenced by *;
+    MaintenanceReason;
     /// The host is drained.
     Emptied,
     /// The host is drained, but some evicted machines are unschedulable.

@@ -3,7 +3,6 @@
 pub mod autoscaler;
 pub mod backup;
 pub mod class;
-mod compat;
 pub mod conditions;
 pub mod host_maintenance;
 pub mod labels;

@@ -8,8 +8,7 @@ pub use mode::{Mode, Power, Signals};
 
 documented! {
     /// Something that the operator does to a guest.
-    #[non_exhaustive]
-    Activity, ALL: &'static [Self];
+    Activity;
     /// Keeping each machine's address pointed at its VM.
     Routing,
     /// A host drain whose `forceAfterSeconds` has elapsed.
@@ -72,7 +71,6 @@ documented! {
 
 /// What becomes of an activity in a mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Rule {
     /// It runs.
     Runs,

@@ -5,7 +5,6 @@ use crate::restore::NO_ANSWER;
 
 /// Why such a Pod failed. The discriminant is its exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 #[repr(u8)]
 pub enum PodFailure {
     /// Only its message says why.

@@ -4,7 +4,6 @@ use semver::Version;
 
 /// A version, with or without `v`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Release {
     /// Major version.
     pub major: u64,

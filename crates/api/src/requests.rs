@@ -7,7 +7,6 @@ use crate::operations::Activity;
 
 /// What a user asks for one machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Request {
     /// The value is the UID of the guest, within which no machine name is reused.
     Replace,

@@ -81,7 +81,6 @@ impl RestoreRequest {
 
 /// The state of the edit that came with a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Edit {
     /// There is none, or it is a part of the spec like any other by now.
     #[default]

@@ -20,7 +20,6 @@ pub type Flag = (&'static str, &'static str, &'static str);
 
 /// Flags with the same effect.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Risk {
     /// Completes "which may …".
     pub effect: &'static str,

@@ -138,7 +138,6 @@ pub struct GuestClusterStatus {
 
 /// A live migration in which the network did not keep a bridged machine's address.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct AddressChange {
     /// The machine.
     pub machine: String,
@@ -153,7 +152,6 @@ pub struct AddressChange {
 
 /// A node image that the operator has baked.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct NodeImageStatus {
     /// Kubernetes version.
     pub version: String,
@@ -173,7 +171,6 @@ pub struct NodeImageStatus {
 /// The credentials in use.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct CredentialsStatus {
     /// The group in the certificates of administrator kubeconfigs. A revocation changes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -194,7 +191,6 @@ pub struct CredentialsStatus {
 
 /// Whom a guest may accept, including those whose access is being withdrawn.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct AccessStatus {
     /// The groups that may be bound, as `ROLE/GROUP`. Absent until the guest has responded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -408,7 +404,6 @@ pub struct MachineStatus {
 
 /// The eviction of a machine.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct MachineEviction {
     /// It does not start until the problem in `message` is fixed.
     #[serde(default)]

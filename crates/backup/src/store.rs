@@ -45,12 +45,7 @@ impl Store {
     }
 
     /// Opens a bucket, without contacting it.
-    pub fn s3(destination: &S3Destination, credentials: &S3Credentials) -> Result<Self, Error> {
-        Self::s3_with(destination, credentials, &S3Options::default())
-    }
-
-    /// Like [`Self::s3`], with the Secret's optional keys.
-    pub fn s3_with(
+    pub fn s3(
         destination: &S3Destination,
         credentials: &S3Credentials,
         options: &S3Options,

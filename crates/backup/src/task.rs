@@ -41,7 +41,7 @@ pub fn open_store(destination: &Destination, dir: &Path) -> Result<Store, Error>
         session_token: optional(S3Options::SESSION_TOKEN_KEY)?,
         proxy: optional(S3Options::PROXY_KEY)?,
     };
-    Store::s3_with(s3, &credentials, &options)
+    Store::s3(s3, &credentials, &options)
 }
 
 /// The etcd members that may serve a snapshot.

@@ -68,7 +68,6 @@ const FILES: [(&str, &str); 11] = [
 /// What the builder downloads, and from where. An empty field has its default.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Sources {
     kubernetes_mirror: String,
     github_mirror: String,

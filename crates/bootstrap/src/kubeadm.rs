@@ -102,14 +102,6 @@ pub(crate) fn documents(
 pub fn cluster_configuration(
     config: &ClusterConfig,
     components: &Components,
-) -> Result<String, Error> {
-    cluster_configuration_with(config, components, &Options::default())
-}
-
-/// [`cluster_configuration`] with the control plane's optional settings.
-pub fn cluster_configuration_with(
-    config: &ClusterConfig,
-    components: &Components,
     options: &Options,
 ) -> Result<String, Error> {
     serde_json::to_string_pretty(&cluster(config, components, options))

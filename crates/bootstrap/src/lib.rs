@@ -47,7 +47,6 @@ pub use error::Error;
 pub use files::{PlainFile, converged_files, kernel_files};
 pub use kubeadm::{
     DEFAULT_KUBEADM_TIMEOUT, ENCRYPTION_ALGORITHM, TOKEN_LIFETIME, cluster_configuration,
-    cluster_configuration_with,
 };
 pub use networks::{interface_name, network_data_entry};
 pub use options::{MAX_OPTIONS_BYTES, NodeFile, Options, PROXY_ENV, SSH_USER};
@@ -80,12 +79,7 @@ ethernets:
 ";
 
 /// Renders the user-data for a machine's first boot.
-pub fn render(config: &MachineConfig, secrets: &Secrets<'_>) -> Result<UserData, Error> {
-    render_with(config, &Options::default(), secrets)
-}
-
-/// [`render`] with optional settings.
-pub fn render_with(
+pub fn render(
     config: &MachineConfig,
     options: &Options,
     secrets: &Secrets<'_>,

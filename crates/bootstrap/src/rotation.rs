@@ -15,7 +15,6 @@ const ISSUERS: &str = "/run/guestcluster/issuers";
 
 /// The generation that a machine trusts but does not sign with.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct OtherGeneration {
     /// The user has given kube-controller-manager signing files of their own.
     pub has_custom_signer: bool,

@@ -22,7 +22,7 @@ use std::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use guest::{Guest, machine};
 use guestcluster_bootstrap::{
-    Binding, MachineConfig, NodeFile, Options, Role, Version, render, render_with, scrubbed,
+    Binding, MachineConfig, NodeFile, Options, Role, Version, render, scrubbed,
 };
 use guestcluster_pki::{CA_LIFETIME, ClusterPki, SigningAlgorithm, Validity};
 use serde_json::{Value, json};
@@ -141,7 +141,7 @@ fn assert_accepts(kubeadm: &Path) {
     let config = temp_dir(&format!("accepts-{}", version(kubeadm))).join("kubeadm.yaml");
     for mut machine in every_machine() {
         machine.cluster.version = version(kubeadm);
-        let user_data = render_with(&machine, &options(), &guest.secrets(&machine)).unwrap();
+        let user_data = render(&machine, &options(), &guest.secrets(&machine)).unwrap();
         fs::write(
             &config,
             guest::file(user_data.expose(), "/run/kubeadm/kubeadm.yaml").unwrap(),
@@ -177,7 +177,7 @@ fn b2_kubeadm_signs_with_provided_cas() {
         };
         let mut machine = machine(Binding::Bridge, role);
         machine.cluster.version = version(&kubeadm);
-        let user_data = render(&machine, &guest.secrets(&machine)).unwrap();
+        let user_data = render(&machine, &Options::default(), &guest.secrets(&machine)).unwrap();
         assert_kubeadm_signs(&kubeadm, user_data.expose());
     }
 }
@@ -238,7 +238,7 @@ fn dry_run_init(
 ) -> BTreeMap<String, Value> {
     let guest = Guest::fixed();
     machine.cluster.version = version(kubeadm);
-    let user_data = render_with(&machine, options, &guest.secrets(&machine)).unwrap();
+    let user_data = render(&machine, options, &guest.secrets(&machine)).unwrap();
     let root = temp_dir(&format!("written-{}", options.files.len()));
     let [patches, output] = ["patches", "output"].map(|name| root.join(name));
     for dir in [&patches, &output] {
@@ -421,7 +421,7 @@ fn b1_cloud_init_accepts_user_data() {
     let guest = Guest::fixed();
     let file = temp_dir("cloud-init").join("user-data");
     for machine in every_machine() {
-        let first = render_with(&machine, &options(), &guest.secrets(&machine)).unwrap();
+        let first = render(&machine, &options(), &guest.secrets(&machine)).unwrap();
         for user_data in [first, scrubbed(&machine).unwrap()] {
             fs::write(&file, user_data.expose()).unwrap();
             run(&cloud_init, &["schema", "-c", file.to_str().unwrap()]);

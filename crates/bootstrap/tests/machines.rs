@@ -8,7 +8,7 @@ mod guest;
 use std::collections::BTreeMap;
 
 use guest::{Guest, TOKEN, machine, parse};
-use guestcluster_bootstrap::{Binding, MachineConfig, Role, meta_data, render, scrubbed};
+use guestcluster_bootstrap::{Binding, MachineConfig, Options, Role, meta_data, render, scrubbed};
 use serde_json::Value;
 
 /// Far below a Secret's 1 MiB, to catch content that was included by accident.
@@ -37,7 +37,7 @@ fn renders_each_role_and_binding() {
     for binding in [Binding::Bridge, Binding::Masquerade] {
         for (name, role) in roles() {
             let config = machine(binding, role);
-            let user_data = render(&config, &guest.secrets(&config)).unwrap();
+            let user_data = render(&config, &Options::default(), &guest.secrets(&config)).unwrap();
             assert!(
                 user_data.expose().len() < MAX_USER_DATA_BYTES,
                 "{} bytes",
@@ -65,7 +65,7 @@ fn converged_reserves_resources_and_skips_marking() {
 }
 
 fn files(guest: &Guest, config: &MachineConfig) -> BTreeMap<String, String> {
-    let user_data = render(config, &guest.secrets(config)).unwrap();
+    let user_data = render(config, &Options::default(), &guest.secrets(config)).unwrap();
     let user_data = parse(user_data.expose());
     let files = user_data["write_files"].as_array().unwrap().iter();
     let text = |file: &Value, key: &str| file[key].as_str().unwrap().to_owned();
@@ -96,7 +96,7 @@ fn x4_scrubbed_user_data_has_no_secrets() {
     let guest = Guest::fixed();
     for (_, role) in roles() {
         let config = machine(Binding::Masquerade, role);
-        let before = render(&config, &guest.secrets(&config)).unwrap();
+        let before = render(&config, &Options::default(), &guest.secrets(&config)).unwrap();
         assert!(before.expose().contains(TOKEN));
         let after = scrubbed(&config).unwrap();
         for secret in guest::secret_lines() {
@@ -109,7 +109,7 @@ fn x4_scrubbed_user_data_has_no_secrets() {
 fn worker_gets_no_private_key() {
     let guest = Guest::fixed();
     let config = machine(Binding::Bridge, Role::JoinWorker);
-    let user_data = render(&config, &guest.secrets(&config)).unwrap();
+    let user_data = render(&config, &Options::default(), &guest.secrets(&config)).unwrap();
     assert!(!user_data.expose().contains("PRIVATE KEY"));
 }
 
@@ -118,7 +118,7 @@ fn secret_files_are_root_only() {
     let guest = Guest::fixed();
     for (_, role) in roles() {
         let config = machine(Binding::Bridge, role);
-        let user_data = render(&config, &guest.secrets(&config)).unwrap();
+        let user_data = render(&config, &Options::default(), &guest.secrets(&config)).unwrap();
         for file in parse(user_data.expose())["write_files"].as_array().unwrap() {
             let content = file["content"].as_str().unwrap();
             let secret = guest::secret_lines()
@@ -135,7 +135,11 @@ fn secret_files_are_root_only() {
 fn no_user_is_added() {
     let guest = Guest::fixed();
     let config = machine(Binding::Bridge, Role::JoinWorker);
-    let user_data = parse(render(&config, &guest.secrets(&config)).unwrap().expose());
+    let user_data = parse(
+        render(&config, &Options::default(), &guest.secrets(&config))
+            .unwrap()
+            .expose(),
+    );
     for key in ["users", "ssh_authorized_keys", "chpasswd", "password"] {
         assert!(user_data.get(key).is_none(), "{key}");
     }
@@ -145,8 +149,8 @@ fn no_user_is_added() {
 fn rendering_is_deterministic() {
     let guest = Guest::fixed();
     let config = machine(Binding::Masquerade, roles()[0].1.clone());
-    let once = render(&config, &guest.secrets(&config)).unwrap();
-    let twice = render(&config, &guest.secrets(&config)).unwrap();
+    let once = render(&config, &Options::default(), &guest.secrets(&config)).unwrap();
+    let twice = render(&config, &Options::default(), &guest.secrets(&config)).unwrap();
     assert_eq!(once.expose(), twice.expose());
 }
 
@@ -155,7 +159,7 @@ fn debug_output_shows_no_secret() {
     let guest = Guest::fixed();
     let config = machine(Binding::Bridge, Role::JoinControlPlane { etcd_disk: true });
     let secrets = guest.secrets(&config);
-    let user_data = render(&config, &secrets).unwrap();
+    let user_data = render(&config, &Options::default(), &secrets).unwrap();
     let shown = format!("{secrets:?} {user_data:?} {:?}", user_data.to_secret());
     for secret in guest::secret_lines() {
         assert!(!shown.contains(&secret), "{shown}");
@@ -176,7 +180,11 @@ fn control_plane_kubelets_use_their_own_api_server_in_every_version() {
     for (version, gate) in [("v1.31.0", true), ("v1.32.9", true), ("v1.33.0", false)] {
         let mut cluster = machine(Binding::Bridge, Role::JoinWorker).cluster;
         cluster.version = version.parse().unwrap();
-        let text = guestcluster_bootstrap::cluster_configuration(&cluster, &guest::components());
+        let text = guestcluster_bootstrap::cluster_configuration(
+            &cluster,
+            &guest::components(),
+            &Options::default(),
+        );
         let text = text.unwrap();
         assert_eq!(
             text.contains(r#""ControlPlaneKubeletLocalMode": true"#),

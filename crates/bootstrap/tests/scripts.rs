@@ -23,7 +23,7 @@ use std::fs;
 use fake_machine::FakeMachine;
 use guest::{Guest, TOKEN, machine};
 use guestcluster_bootstrap::{
-    Binding, Role, UserData,
+    Binding, Options, Role, UserData,
     console::{self, Boot},
     render, scrubbed,
 };
@@ -33,7 +33,7 @@ const SUCCESS: &str = "run/cluster-api/bootstrap-success.complete";
 fn user_data(role: Role) -> UserData {
     let guest = Guest::fixed();
     let config = machine(Binding::Bridge, role);
-    render(&config, &guest.secrets(&config)).unwrap()
+    render(&config, &Options::default(), &guest.secrets(&config)).unwrap()
 }
 
 fn scrubbed_user_data() -> UserData {

@@ -11,7 +11,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use guest::{Guest, file, machine};
 use guestcluster_bootstrap::{Binding, Components, Options, OtherGeneration, PATCHES, Role};
-use guestcluster_bootstrap::{NodeFile, render_with, second_patch_path};
+use guestcluster_bootstrap::{NodeFile, render, second_patch_path};
 use guestcluster_pki::{CertificateAuthority, ClientProfile, SubjectAltName, Validity};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair};
 use rustls::RootCertStore;
@@ -31,9 +31,9 @@ fn init() -> Role {
     }
 }
 
-fn render(guest: &Guest, role: Role, options: &Options) -> String {
+fn render_role(guest: &Guest, role: Role, options: &Options) -> String {
     let config = machine(Binding::Bridge, role);
-    let user_data = render_with(&config, options, &guest.secrets(&config)).unwrap();
+    let user_data = render(&config, options, &guest.secrets(&config)).unwrap();
     user_data.expose().to_owned()
 }
 
@@ -57,7 +57,7 @@ fn links(own: &Guest, other: &Guest, own_is_old: bool) -> [String; 2] {
         other_generation: Some(other),
         ..Options::default()
     };
-    let user_data = render(own, init(), &options);
+    let user_data = render_role(own, init(), &options);
     ["", "etcd/"].map(|dir| {
         file(
             &user_data,
@@ -118,7 +118,7 @@ fn an_old_ca_with_pathlen_0_is_certified_for_servers_in_both_steps() {
 fn hardened(role: Role) -> String {
     let mut options = Options::default();
     (options.kubelet.hardened, options.api_server.hardened) = (true, role.is_control_plane());
-    render(&Guest::fixed(), role, &options)
+    render_role(&Guest::fixed(), role, &options)
 }
 
 fn json_file(user_data: &str, path: &str) -> Value {
@@ -140,7 +140,7 @@ fn flag(user_data: &str, component: &str, name: &str) -> Option<String> {
 fn hardening_sets_the_flags_of_the_cis_controls() {
     let (on, off) = (
         hardened(init()),
-        render(&Guest::fixed(), init(), &Options::default()),
+        render_role(&Guest::fixed(), init(), &Options::default()),
     );
     for (component, name, value) in [
         ("apiServer", "profiling", "false"),
@@ -250,7 +250,7 @@ fn all_files(options: &mut Options) -> Vec<(String, Value)> {
         etcd_disk: true,
         components: Components::default(),
     });
-    let user_data = render_with(&config, options, &own.secrets(&config)).unwrap();
+    let user_data = render(&config, options, &own.secrets(&config)).unwrap();
     let files = guest::parse(user_data.expose())["write_files"].take();
     let entry = |file: &Value| {
         (

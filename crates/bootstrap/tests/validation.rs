@@ -9,7 +9,7 @@ use std::net::Ipv4Addr;
 
 use guest::{Guest, machine, parse};
 use guestcluster_bootstrap::{
-    Binding, Error, MachineConfig, Role, Secrets, Version, render, scrubbed,
+    Binding, Error, MachineConfig, Options, Role, Secrets, Version, render, scrubbed,
 };
 use proptest::prelude::*;
 
@@ -30,7 +30,7 @@ fn worker(binding: Binding) -> MachineConfig {
 /// Returns the error, which `render` and `scrubbed` must agree on.
 fn render_error(config: &MachineConfig) -> String {
     let guest = Guest::fixed();
-    let error = render(config, &guest.secrets(config)).unwrap_err();
+    let error = render(config, &Options::default(), &guest.secrets(config)).unwrap_err();
     assert_eq!(scrubbed(config).unwrap_err(), error);
     error.to_string()
 }
@@ -151,7 +151,7 @@ fn rejects_control_plane_secrets_for_worker() {
         token: &guest.token,
     };
     assert_eq!(
-        render(&config, &secrets).unwrap_err(),
+        render(&config, &Options::default(), &secrets).unwrap_err(),
         Error::WrongSecrets("prod-general-1".to_owned())
     );
 }
@@ -167,7 +167,7 @@ fn accepts_kubelet_labels() {
     ] {
         config.labels.insert(key.to_owned(), "a".to_owned());
     }
-    render(&config, &guest.secrets(&config)).unwrap();
+    render(&config, &Options::default(), &guest.secrets(&config)).unwrap();
 }
 
 #[test]
@@ -226,7 +226,7 @@ proptest! {
     #[test]
     fn valid_config_round_trips_through_yaml(config in machines()) {
         let guest = Guest::fixed();
-        let Ok(user_data) = render(&config, &guest.secrets(&config)) else { return Ok(()) };
+        let Ok(user_data) = render(&config, &Options::default(), &guest.secrets(&config)) else { return Ok(()) };
         prop_assert_eq!(&parse(user_data.expose())["hostname"], &config.name);
         let kubeadm = guest::file(user_data.expose(), "/run/kubeadm/kubeadm.yaml").unwrap();
         for part in kubeadm.split("\n---\n") {

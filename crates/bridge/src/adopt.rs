@@ -30,7 +30,3 @@ pub use observed::{Backup, Guest, Kind, Object, Observed, Secret};
 pub use plan::{Goal, Plan, Step};
 pub use preflight::{Finding, Reason, Verdict};
 pub use progress::{Phase, current_phase, next, vmi_uids};
-
-#[doc(hidden)]
-#[deprecated]
-pub use crate::compat::adopt::*;

@@ -32,10 +32,6 @@ use crate::spec_diff::{self, Path, SavedField};
 pub use api_version::ApiVersion;
 pub use unmapped::{Handling, Unmapped};
 
-#[doc(hidden)]
-#[deprecated]
-pub use crate::compat::export::*;
-
 /// Annotations may total 256 KiB, and client-side apply stores an escaped copy of ours.
 const MAX_ANNOTATION_BYTES: usize = 96 << 10;
 

@@ -14,7 +14,6 @@
 
 pub mod adopt;
 pub mod capi;
-mod compat;
 pub mod export;
 mod file_content;
 pub mod import;

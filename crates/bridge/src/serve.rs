@@ -48,10 +48,6 @@ pub use scheduling::{kept_claims, placement, shares_cpus};
 pub use status::is_progress;
 pub use virtual_machine::requires_anti_affinity;
 
-#[doc(hidden)]
-#[deprecated]
-pub use crate::compat::serve::*;
-
 /// Plans the actions and statuses for a Cluster.
 pub fn plan(observed: &Observed, now: Timestamp) -> Plan {
     let mut plan = Plan::default();

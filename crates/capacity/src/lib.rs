@@ -1,7 +1,6 @@
 //! Resource accounting for hosts, Pods, VMs and guest Nodes.
 
 mod amount;
-mod compat;
 pub mod cpu_manager;
 mod host;
 mod kubelet;
@@ -19,7 +18,3 @@ pub use pod::{InitContainer, PodShape};
 pub use quantity::{NotAQuantity, Quantity};
 pub use requests::{Requests, resource};
 pub use usage::{Allocation, Usage};
-
-#[doc(hidden)]
-#[deprecated]
-pub use crate::compat::root::*;

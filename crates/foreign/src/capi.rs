@@ -31,7 +31,6 @@ pub struct ClusterSpec {
 
 /// Part of a Cluster's network settings.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ClusterNetwork {
     /// The Pod network.
     #[serde(default)]
@@ -41,7 +40,6 @@ pub struct ClusterNetwork {
 /// The CIDRs of a network.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct NetworkRanges {
     /// CIDRs. The first has the primary IP family.
     #[serde(default)]

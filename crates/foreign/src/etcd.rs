@@ -8,7 +8,6 @@ pub const STATUS_PATH: &str = "/v3/maintenance/status";
 /// A member's view of itself.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Status {
     /// Who responded.
     pub header: Header,
@@ -33,7 +32,6 @@ pub struct Status {
 /// The header of a response.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Header {
     /// ID of the member that responded.
     #[serde(deserialize_with = "nonzero")]

@@ -17,7 +17,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
     status = "RouteStatus",
     schema = "disabled"
 )]
-#[non_exhaustive]
 pub struct TlsRouteSpec {}
 
 /// What the Gateways say about a route.

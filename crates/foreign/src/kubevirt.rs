@@ -48,7 +48,6 @@ pub struct VirtualMachineStatus {
 /// The failed starts of a VM.
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct StartFailure {
     /// How many VMIs in a row have failed.
     #[serde(default)]
@@ -120,7 +119,6 @@ pub struct InstanceDomain {
 /// Part of a VMI's CPU settings.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct InstanceCpu {
     /// Each vCPU has a host CPU of its own.
     pub dedicated_cpu_placement: bool,
@@ -129,7 +127,6 @@ pub struct InstanceCpu {
 /// Part of a VMI's resources.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct InstanceResources {
     /// Requests by resource name.
     pub requests: BTreeMap<String, Quantity>,

@@ -10,5 +10,3 @@ pub(crate) mod class;
 pub mod guest_cluster;
 pub(crate) mod guest_metrics;
 pub mod host_maintenance;
-
-pub use crate::writes::{failed_writes, leader};

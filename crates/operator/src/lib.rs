@@ -6,7 +6,6 @@
 mod backup_pods;
 pub mod cache;
 mod capk_detection;
-mod compat;
 pub mod controllers;
 pub mod error;
 pub mod guest;
@@ -25,7 +24,3 @@ mod writes;
 
 pub use controllers::backup::subcommands;
 pub use error::Error;
-
-#[doc(hidden)]
-#[deprecated]
-pub use crate::compat::root::*;

@@ -31,7 +31,7 @@ impl Guest {
     async fn start() -> Self {
         let server = Server::start(&tools(), Path::new(env!("CARGO_TARGET_TMPDIR"))).await;
         let text = std::fs::read_to_string(server.kubeconfig()).unwrap();
-        let mut config = kubeconfig::config(&text).await.unwrap();
+        let mut config = kubeconfig::config(&text).unwrap();
         // As in the operator, a refused eviction is not retried.
         config.default_retry = false;
         let guest = Self {

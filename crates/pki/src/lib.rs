@@ -17,7 +17,6 @@ mod ca;
 mod certificate;
 mod client;
 mod cluster;
-mod compat;
 mod encryption;
 mod error;
 mod kubeconfig;
@@ -46,7 +45,3 @@ pub use secret::{
 pub use service_account::{ServiceAccountKeys, SigningAlgorithm};
 pub use token::{BOOTSTRAP_TOKEN_NAMESPACE, BootstrapToken};
 pub use validity::{ADMIN_LIFETIME, BACKDATE, CA_LIFETIME, OPERATOR_LIFETIME, Validity, renew_at};
-
-#[doc(hidden)]
-#[deprecated]
-pub use crate::compat::root::*;

@@ -10,7 +10,6 @@ use crate::{Error, Subject, SubjectAltName, pem};
 
 /// The identity that a request asks for. Its signature is left to the signer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RequestedIdentity {
     /// The subject.
     pub subject: Subject,

@@ -1,6 +1,5 @@
 //! Host feasibility, rollout strategy, bin packing for N+1 analysis, and etcd disk spread.
 
-mod compat;
 mod eligible;
 mod fit;
 mod rollout;
@@ -17,7 +16,3 @@ pub use storage::{
 pub use what_if::{
     Fleet, Machine, NewHost, NoSuchHost, Outcome, Recommendation, Shortfall, WhatIf,
 };
-
-#[doc(hidden)]
-#[deprecated]
-pub use crate::compat::root::*;

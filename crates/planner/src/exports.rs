@@ -2,7 +2,6 @@
 //!
 //! Code in this crate uses the real paths.
 
-mod compat;
 mod methods;
 
 pub use crate::model::action::{Action, Blocker, Plan, Requeue};
@@ -12,10 +11,6 @@ pub use crate::plan::{plan, plan_for_invalid_spec};
 pub use guestcluster_api::permissions;
 pub use guestcluster_bootstrap::console;
 
-#[doc(hidden)]
-#[deprecated]
-pub use crate::exports::compat::root::*;
-
 /// Plans and their actions.
 pub mod action {
     pub use crate::model::action::{
@@ -23,10 +18,6 @@ pub mod action {
         LoadBalancerAction, NodeAnnotation, Object, Outcome, Plan, Requeue, RestoreAction,
         UserData, VersionedRef,
     };
-
-    #[doc(hidden)]
-    #[deprecated]
-    pub use crate::exports::compat::action::*;
 }
 
 /// The node images that the operator bakes.
@@ -80,8 +71,7 @@ pub mod autoscaling {
 pub mod backup {
     pub use crate::features::backup::{
         Entry, History, Input, Outcome, Step, Storage, Task, TaskPod, blocked, failure,
-        history_uid, next_step, next_step_with, outcome, record, state, state_with, trigger,
-        warning,
+        history_uid, next_step, outcome, record, state, trigger, warning,
     };
     pub use crate::model::backup::{BackupState, TIMEOUT};
 
@@ -143,18 +133,10 @@ pub mod decide {
     pub use crate::model::version::{is_minor_upgrade, minor_release, parse_version};
     pub use crate::plan::{plan, plan_for_invalid_spec};
 
-    #[doc(hidden)]
-    #[deprecated]
-    pub use crate::exports::compat::decide::*;
-
     /// Resolves the guest's API endpoint.
     pub mod endpoint {
         pub use crate::facts::endpoint::server;
         pub use crate::model::address::{canonical, published, requested};
-
-        #[doc(hidden)]
-        #[deprecated]
-        pub use crate::exports::compat::decide_endpoint::*;
     }
 }
 
@@ -230,10 +212,6 @@ pub mod maintenance {
         Action, EvictionStatus, HostedMachine, Node, Observed, Plan, Request, affects_guest,
         draining_hosts, drains, eviction_status, forced_hosts, plan,
     };
-
-    #[doc(hidden)]
-    #[deprecated]
-    pub use crate::exports::compat::maintenance::*;
 }
 
 /// Measures the MTU between a guest's hosts.
@@ -277,10 +255,6 @@ pub mod observed {
     pub use guestcluster_placement::{
         SelectorKey, SelectorOperator, SelectorRequirement, VolumeAffinity,
     };
-
-    #[doc(hidden)]
-    #[deprecated]
-    pub use crate::exports::compat::observed::*;
 }
 
 /// Allocates machine names without ever reusing one.
@@ -323,10 +297,6 @@ pub mod render {
         template_hash, template_hashes, user_data_metadata, virtual_machine, vmi_migration,
     };
     pub use crate::model::digest::{RENDER, digest};
-
-    #[doc(hidden)]
-    #[deprecated]
-    pub use crate::exports::compat::render::*;
 }
 
 /// Hides the machines that a restore replaces, so that the usual steps build a new control plane.

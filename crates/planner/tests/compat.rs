@@ -69,7 +69,12 @@ fn stored_backups_keep_their_meaning() {
     let backups: Vec<_> = backups.iter().collect();
     let triggers: Vec<_> = backups.iter().map(|one| backup::trigger(one)).collect();
     assert_eq!(triggers, [Some("schedule"), None]);
-    let state = backup::state(&cluster, &backups, "2026-12-26T17:31:00Z".parse().unwrap());
+    let state = backup::state(
+        &cluster,
+        &backups,
+        Some(&backup::Storage::default()),
+        "2026-12-26T17:31:00Z".parse().unwrap(),
+    );
     assert_eq!(state.unwrap().reason, Reason::BackupVerified);
 }
 

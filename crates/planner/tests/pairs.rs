@@ -133,8 +133,10 @@ fn deletion_in_every_phase_leaves_nothing() {
 fn every_activity_is_crossed_or_named() {
     for activity in Activity::ALL {
         assert!(
-            covering(*activity).is_some(),
-            "give {activity:?} an operation"
+            covering(*activity)
+                .ok()
+                .is_none_or(|own| Operation::ALL.contains(&own)),
+            "the operation of {activity:?} is not crossed with the others"
         );
     }
 }

@@ -33,10 +33,6 @@ use serde_json::Value;
 
 use crate::error::Error;
 
-#[doc(hidden)]
-#[deprecated]
-pub use crate::compat::apply::*;
-
 /// The outcome of a write.
 pub type Result<T> = std::result::Result<T, Error>;
 

@@ -15,9 +15,6 @@ use kube::{Client, Resource};
 use tracing::warn;
 
 use crate::clock::{Instant, monotonic};
-#[doc(hidden)]
-#[deprecated]
-pub use crate::compat::events::*;
 
 /// Timeout for publishing one event.
 pub const TIMEOUT: Duration = Duration::from_secs(15);

@@ -9,10 +9,6 @@ use std::time::Duration;
 
 use crate::clock::{Instant, monotonic};
 
-#[doc(hidden)]
-#[deprecated]
-pub use crate::compat::health::*;
-
 type Check = Box<dyn Fn() -> Result<(), String> + Send + Sync>;
 
 /// The state behind `/healthz` and `/readyz`. Clones share it.

@@ -10,7 +10,6 @@ use crate::client::proxy::{self, InvalidProxy};
 
 /// Why a kubeconfig yields no configuration.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Error {
     /// It selects no server.
     #[error("the kubeconfig has no current context with a server")]
@@ -86,8 +85,7 @@ pub fn resolve(kubeconfig: &Kubeconfig, context: Option<&str>) -> Result<Config,
 ///
 /// # Errors
 /// If the kubeconfig is invalid or uses a forbidden field.
-#[allow(clippy::unused_async, reason = "released as async")]
-pub async fn config(text: &str) -> Result<Config, String> {
+pub fn config(text: &str) -> Result<Config, String> {
     let kubeconfig = Kubeconfig::from_yaml(text).map_err(|error| describe(&error))?;
     validate(&kubeconfig)?;
     resolve(&kubeconfig, None).map_err(|error| error.to_string())
@@ -164,7 +162,7 @@ mod tests {
     #[tokio::test]
     async fn errors_quote_no_credential() {
         for user in ["\n    token: hunter2\n      a: b", " hunter2"] {
-            let error = config(&format!("users:\n- name: u\n  user:{user}\n")).await;
+            let error = config(&format!("users:\n- name: u\n  user:{user}\n"));
             let error = error.unwrap_err();
             assert!(
                 error.contains("line ") && !error.contains("hunter2"),

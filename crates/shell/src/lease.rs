@@ -34,10 +34,6 @@ use tracing::{debug, info, warn};
 use crate::clock::{Instant, monotonic, now};
 use crate::error::Class;
 
-#[doc(hidden)]
-#[deprecated]
-pub use crate::compat::lease::*;
-
 /// How much longer the term is while the API server is slow.
 const SLOW_TERM_FACTOR: u32 = 3;
 

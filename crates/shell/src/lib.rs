@@ -8,7 +8,6 @@ pub mod apply;
 pub mod backoff;
 pub mod client;
 pub mod clock;
-mod compat;
 pub mod error;
 pub mod events;
 pub mod expectations;
@@ -25,7 +24,3 @@ pub mod telemetry;
 
 pub use error::{Class, Classify};
 pub use store::NamespacedName;
-
-#[doc(hidden)]
-#[deprecated]
-pub use crate::compat::root::*;

@@ -27,7 +27,7 @@ kubectl -n capk-system scale deployment capk-controller-manager --replicas=0
 kubectl patch validatingwebhookconfiguration capk-validating-webhook-configuration --type=json \
 	-p '[{"op": "replace", "path": "/webhooks/0/failurePolicy", "value": "Ignore"}]'
 helm upgrade guestcluster-operator charts/guestcluster-operator \
-	--namespace guestcluster-system --reuse-values --set capkProvider.enabled=true --wait
+	--namespace guestcluster-system --reset-then-reuse-values --set capkProvider.enabled=true --wait
 eventually declare kubectl guestcluster contract v1beta2
 kubectl guestcluster contract v1beta1
 

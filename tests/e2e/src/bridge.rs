@@ -153,7 +153,7 @@ async fn set_provider_enabled(env: &TestEnv, enabled: bool) -> anyhow::Result<()
         &chart,
         "--namespace",
         SYSTEM,
-        "--reuse-values",
+        "--reset-then-reuse-values",
     ];
     let force = ["--force-conflicts", "--wait", "--timeout", "280s"];
     env.helm(&[&upgrade[..], &["--set", &value], &force].concat())

@@ -70,7 +70,6 @@ pub struct AppliedClass {
 
 /// `status.class` from before the edit of a restore.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct BeforeRestore {
     /// ID of the restore.
     pub id: u32,

@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 #[x_kube(validation = Rule::new("has(self.after) || has(self.maxAgeDays)")
     .message("imageRefresh needs after or maxAgeDays: set one, or remove it"))]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct ImageRefresh {
     /// Once this time (RFC 3339) has passed, the images that were baked before it are replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -24,7 +23,6 @@ pub struct ImageRefresh {
 
 /// The end of support for a Kubernetes version.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct EndOfSupport {
     /// A minor such as `v1.34`, or a patch release. It need not be on offer.
     #[schemars(length(max = 20), pattern("^v1([.](0|[1-9][0-9]*)){1,2}$"))]

@@ -6,8 +6,7 @@ use crate::{ConditionType, GuestCluster, GuestClusterStatus, Reason};
 
 documented! {
     /// The state of a guest that decides what the operator may do to it.
-    #[non_exhaustive]
-    Mode, ALL: &'static [Self];
+    Mode;
     /// The first API server has not responded yet.
     Creating,
     /// No other mode applies.
@@ -44,7 +43,6 @@ documented! {
 
 /// How far a hibernation has affected the machines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Power {
     /// Not at all.
     #[default]
@@ -76,7 +74,6 @@ fn has_reason(status: &GuestClusterStatus, type_: ConditionType, reason: Reason)
 
 /// What a mode is derived from. The planner sees the VMs, and corrects what status says of them.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 #[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Signals {
     /// `spec.paused`.

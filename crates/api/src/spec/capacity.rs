@@ -48,7 +48,6 @@ pub enum CoLocation {
 
 /// Whether `maxPerHost` constrains the scheduler.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum MaxPerHostPolicy {
     /// Report violations in a condition.
     #[default]

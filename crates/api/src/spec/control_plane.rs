@@ -145,7 +145,6 @@ pub struct Audit {
 /// A receiver of audit events.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct AuditWebhook {
     /// HTTPS URL that the events are posted to. They do not name their cluster, so `{namespace}` and
     /// `{name}` stand for the GuestCluster's.

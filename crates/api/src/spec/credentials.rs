@@ -9,7 +9,6 @@ use super::schema::is_default;
 /// Revocation of kubeconfigs, and rotation of the CAs and keys.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Credentials {
     /// Any change revokes the administrator kubeconfigs issued so far, and renews the one in the
     /// Secret `<cluster>-kubeconfig`. No machine is replaced.
@@ -24,7 +23,6 @@ pub struct Credentials {
 
 /// How far to rotate the CAs and keys.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Rotation {
     /// Generation of the new CAs and keys. A guest starts with generation 1.
     #[schemars(range(min = 2, max = 1000))]
@@ -45,7 +43,6 @@ impl Rotation {
 #[derive(
     Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord,
 )]
-#[non_exhaustive]
 pub enum RotationStep {
     /// Also accept the new generation.
     Trust,

@@ -188,7 +188,6 @@ pub struct Placement {
 /// How machines are spread over failure domains.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Spread {
     /// The host label whose values are the failure domains, such as `example.com/rack`.
     #[schemars(length(min = 1, max = 316), transform = crate::rules::qualified_name)]
@@ -201,7 +200,6 @@ pub struct Spread {
 
 /// Whether a spread may be violated.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum SpreadPolicy {
     /// A machine runs wherever it fits.
     #[default]

@@ -10,7 +10,6 @@ use super::schema::{URL_TEMPLATE, is_default, or_recreate};
 /// Policy, identity and hardening inside the guest.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Security {
     /// Enforce the guest's NetworkPolicies with kube-network-policies. Default: from its first policy on.
     /// Has no effect with `addons.cni: None`.
@@ -48,7 +47,6 @@ impl Security {
 
 /// The serving certificates of kubelets.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum KubeletCertificates {
     /// The guest's CA signs them.
     Signed,
@@ -59,7 +57,6 @@ pub enum KubeletCertificates {
 /// Grants a ClusterRole to a group.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct GroupBinding {
     /// The group as the provider names it, without `oidc.groupsPrefix`.
     #[schemars(length(min = 1, max = 253))]

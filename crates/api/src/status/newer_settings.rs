@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 /// The fields in use that an older operator may not know.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct NewerSettings {
     /// The `metadata.generation` that they were read from.
     #[serde(default, skip_serializing_if = "Option::is_none")]

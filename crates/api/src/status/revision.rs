@@ -11,7 +11,6 @@ use crate::class::MAX_RECORD_BYTES;
 
 /// The spec that a guest runs, and what waits to change it.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct Revision {
     /// The effective spec of new machines, as JSON. Absent if it exceeds 256 KiB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -33,7 +32,6 @@ pub struct Revision {
 
 /// The specs of a GuestCluster in which the one in force has taken the place of `spec`.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct Specs {
     /// What `spec` was.
     pub accepted: GuestClusterSpec,

@@ -37,7 +37,6 @@ pub struct S3Credentials {
 
 /// The optional keys of the S3 Secret, other than the CA.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct S3Options {
     /// The token of temporary credentials.
     pub session_token: Option<String>,

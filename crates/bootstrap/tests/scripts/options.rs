@@ -5,21 +5,21 @@ use std::fs;
 use guestcluster_bootstrap::console::{self, Boot};
 use guestcluster_bootstrap::{
     Binding, Error, KubeletOptions, MAX_OPTIONS_BYTES, NodeFile, Options, Role, UserData,
-    cluster_configuration, render_with,
+    cluster_configuration, render,
 };
 
 use crate::fake_machine::FakeMachine;
 use crate::guest::{self, Guest, machine};
 
-fn render(role: Role, options: &Options) -> Result<UserData, Error> {
+fn render_role(role: Role, options: &Options) -> Result<UserData, Error> {
     let config = machine(Binding::Bridge, role);
-    render_with(&config, options, &Guest::fixed().secrets(&config))
+    render(&config, options, &Guest::fixed().secrets(&config))
 }
 
 fn worker(edit: impl FnOnce(&mut Options)) -> UserData {
     let mut options = Options::default();
     edit(&mut options);
-    render(Role::JoinWorker, &options).unwrap()
+    render_role(Role::JoinWorker, &options).unwrap()
 }
 
 #[test]
@@ -52,7 +52,7 @@ fn size_limit_fits_secret() {
             files: vec![NodeFile::new("/a", "0644", vec![0; bytes])],
             ..Options::default()
         };
-        render(
+        render_role(
             Role::Init {
                 etcd_disk: true,
                 components: guest::components(),
@@ -217,7 +217,7 @@ fn one_eviction_threshold_does_not_disable_the_others() {
 fn control_plane_requires_encryption_key() {
     let mut options = Options::default();
     options.api_server.encryption_at_rest = true;
-    let rendered = render(Role::JoinControlPlane { etcd_disk: false }, &options);
+    let rendered = render_role(Role::JoinControlPlane { etcd_disk: false }, &options);
     assert!(matches!(rendered, Err(Error::WrongSecrets(_))));
 }
 
@@ -230,7 +230,7 @@ fn etcd_gets_the_flag_name_of_its_release() {
         let mut cluster = machine(Binding::Bridge, Role::JoinWorker).cluster;
         cluster.version = version.parse().unwrap();
         assert!(
-            cluster_configuration(&cluster, &guest::components())
+            cluster_configuration(&cluster, &guest::components(), &Options::default())
                 .unwrap()
                 .contains(flag)
         );

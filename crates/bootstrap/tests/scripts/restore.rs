@@ -1,7 +1,7 @@
 //! The restore of etcd before `kubeadm init`.
 
 use guestcluster_bootstrap::console::{self, Boot};
-use guestcluster_bootstrap::{Binding, Options, Role, UserData, render_with};
+use guestcluster_bootstrap::{Binding, Options, Role, UserData, render};
 
 use crate::fake_machine::FakeMachine;
 use crate::guest::{self, Guest};
@@ -26,7 +26,7 @@ fn gated_user_data(version: &str, snapshot_gate: Option<u16>) -> UserData {
         snapshot_gate,
         ..Options::default()
     };
-    render_with(&config, &options, &Guest::fixed().secrets(&config)).unwrap()
+    render(&config, &options, &Guest::fixed().secrets(&config)).unwrap()
 }
 
 /// Returns a machine whose etcd image contains `tool`.

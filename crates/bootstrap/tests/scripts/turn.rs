@@ -1,6 +1,6 @@
 //! The wait for a machine's turn to join.
 
-use guestcluster_bootstrap::{Binding, Options, Role, UserData, console, join_token, render_with};
+use guestcluster_bootstrap::{Binding, Options, Role, UserData, console, join_token, render};
 
 use crate::fake_machine::FakeMachine;
 use crate::guest::{self, Guest, TOKEN};
@@ -11,7 +11,7 @@ fn user_data() -> UserData {
         waits_for_turn: true,
         ..Options::default()
     };
-    render_with(&config, &options, &Guest::fixed().secrets(&config)).unwrap()
+    render(&config, &options, &Guest::fixed().secrets(&config)).unwrap()
 }
 
 #[test]

@@ -132,7 +132,7 @@ async fn guest(client: &Client, namespace: &str, name: &str) -> anyhow::Result<G
         let key = capi::KUBECONFIG_KEY;
         format!("Secret {secret} has no kubeconfig under the key {key}")
     })?;
-    let config = kubeconfig::config(&text).await;
+    let config = kubeconfig::config(&text);
     let config = config.map_err(|reason| anyhow!("Secret {secret} cannot be used: {reason}"))?;
     let host = config.cluster_url.host().unwrap_or_default();
     let port = config.cluster_url.port_u16().unwrap_or(443);

@@ -190,7 +190,6 @@ impl Guest {
             .unwrap_or_default();
         let text = String::from_utf8(data.remove(KUBECONFIG_KEY).unwrap_or_default().0)?;
         kubeconfig::config(&text)
-            .await
             .map_err(|reason| anyhow!("Secret {name} cannot be used: {reason}"))
     }
 

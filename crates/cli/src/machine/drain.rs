@@ -50,7 +50,7 @@ async fn preview(guest: &Guest, machine: &str, has_successor: bool) -> Result<Dr
         .map_err(server_error)?
         .data
         .and_then(|mut data| data.remove(KUBECONFIG_KEY));
-    let config = kubeconfig::config(&String::from_utf8(data.unwrap_or_default().0)?).await;
+    let config = kubeconfig::config(&String::from_utf8(data.unwrap_or_default().0)?);
     let config = config.map_err(|reason| anyhow!("Secret {name} cannot be used: {reason}"))?;
     let api = GuestApi {
         way: Connection::Client(interactive_client(config)?),

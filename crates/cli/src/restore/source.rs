@@ -211,7 +211,7 @@ impl Command<'_> {
         // The Secret's proxy is for Pods. The workstation has its own.
         let mut options = S3Options::default();
         options.session_token = value(&secret, S3Options::SESSION_TOKEN_KEY).ok();
-        Ok(Store::s3_with(s3, &credentials, &options)?)
+        Ok(Store::s3(s3, &credentials, &options)?)
     }
 
     pub(super) async fn secret(&self, name: &str) -> anyhow::Result<Secret> {

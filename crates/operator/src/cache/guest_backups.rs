@@ -80,7 +80,7 @@ impl Stores {
         let backups = self.backups_of(&NamespacedName::of(cluster));
         let backups: Vec<_> = backups.iter().map(AsRef::as_ref).collect();
         let storage = self.backup_storage.get(cluster, Duration::MAX);
-        backup::state_with(cluster, &backups, storage.as_ref(), now())
+        backup::state(cluster, &backups, storage.as_ref(), now())
     }
 }
 

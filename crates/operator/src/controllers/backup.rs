@@ -12,7 +12,7 @@ use guestcluster_api::backup::{BackupPhase, FILE_ANNOTATION, GuestClusterBackupS
 use guestcluster_api::{GuestCluster, GuestClusterBackup, labels};
 use guestcluster_planner::backup::pod::Pods;
 use guestcluster_planner::backup::{
-    Input, Step, Storage, Task, TaskPod, next_step_with, record, warning,
+    Input, Step, Storage, Task, TaskPod, next_step, record, warning,
 };
 use guestcluster_planner::desired::Settings;
 use guestcluster_shell::NamespacedName;
@@ -130,7 +130,7 @@ impl Reconcile<'_> {
         if Box::pin(self.snapshot_volumes(&input)).await? {
             return Ok(Requeue::After(STALE_CACHE_RETRY));
         }
-        let Some(step) = next_step_with(&input, &storage) else {
+        let Some(step) = next_step(&input, &storage) else {
             let to_next_minute = 60 - input.now.as_second().unsigned_abs() % 60;
             return Ok(Requeue::After(Duration::from_secs(to_next_minute)));
         };

@@ -6,7 +6,6 @@
 //! - A write starts only if the leader Lease outlasts its timeout.
 //! - An unchanged Cluster causes no writes and no guest probes.
 
-mod compat;
 mod execute;
 mod external_infra;
 mod extra_resources;
@@ -48,7 +47,6 @@ use crate::infra_api::Namespaced;
 use crate::n_plus_one::Analyzer;
 use crate::secrets::SecretReader;
 use crate::writes::leader::Leader;
-pub use compat::{ProviderConfig, serve};
 use external_infra::ExternalClusters;
 use guest_clients::GuestClients;
 use infra_cluster::InfraCluster;

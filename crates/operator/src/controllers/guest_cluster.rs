@@ -9,7 +9,6 @@
 
 mod admission;
 mod autoscaler;
-mod compat;
 mod components;
 mod context;
 mod credentials;
@@ -48,7 +47,6 @@ use crate::cache::architecture;
 use crate::cache::stores::{STALE_CACHE_RETRY, is_behind};
 use crate::error::Error;
 use admission::Admission;
-pub use compat::Context;
 pub(crate) use context::Controller;
 use scope::{Execution, Reconcile, Scope};
 use state::ClusterState;

@@ -7,7 +7,6 @@
 //! - Status reflects only actions that succeeded.
 //! - An unchanged maintenance causes no writes.
 
-mod compat;
 mod observe;
 
 use std::collections::BTreeMap;
@@ -42,7 +41,6 @@ use crate::json_pointer;
 use crate::mutex::lock;
 use crate::n_plus_one::Analyzer;
 use crate::writes::leader::Leader;
-pub use compat::Context;
 
 /// State shared by all HostMaintenance reconciles.
 pub(crate) struct Controller {

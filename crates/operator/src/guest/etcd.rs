@@ -7,7 +7,6 @@
 //! - The member list is a quorum read, so a partitioned member cannot serve it.
 //! - A member is healthy only if it responded, has a leader and is not corrupt.
 
-mod compat;
 mod maintenance;
 mod metrics;
 #[cfg(test)]
@@ -19,6 +18,7 @@ use std::time::Duration;
 
 use guestcluster_foreign::etcd::{STATUS_PATH, Status, integer};
 use guestcluster_planner::observed::{AlarmKind, Etcd, EtcdAlarm, EtcdMember, Probe};
+use guestcluster_shell::apply::Writer;
 use guestcluster_shell::error::Error as CallError;
 use http::Request;
 use kube::Client;
@@ -28,13 +28,22 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use crate::error::Error;
-use crate::guest::client_cache::ClientKey;
-pub use compat::EtcdClient;
+use crate::guest::client_cache::{ClientCache, ClientKey};
 
 /// The etcd client port.
 pub const CLIENT_PORT: u16 = 2379;
 /// The guest controls the list, and each member costs memory and metric series.
 const MAX_MEMBERS: usize = 32;
+
+/// A client for one guest's etcd cluster.
+#[derive(Debug)]
+pub struct EtcdClient<'a> {
+    clients: &'a ClientCache,
+    /// Applies a timeout to each call.
+    calls: &'a Writer,
+    /// Member endpoints by machine name.
+    members: &'a BTreeMap<String, MemberEndpoint>,
+}
 
 /// How to reach one etcd member.
 #[derive(Clone, Debug)]
@@ -69,7 +78,19 @@ struct Removed {}
 #[derive(Debug, Deserialize)]
 struct Moved {}
 
-impl EtcdClient<'_> {
+impl<'a> EtcdClient<'a> {
+    pub(crate) const fn new(
+        clients: &'a ClientCache,
+        calls: &'a Writer,
+        members: &'a BTreeMap<String, MemberEndpoint>,
+    ) -> Self {
+        Self {
+            clients,
+            calls,
+            members,
+        }
+    }
+
     /// Returns the members with their health, and whether quorum is lost: members respond, but none
     /// has a leader.
     pub async fn observe(&self) -> (Probe<Etcd>, bool) {
@@ -136,7 +157,7 @@ impl EtcdClient<'_> {
             let (machine, limit) = (machine.clone(), member.patience);
             async move {
                 // This may read the CA from the infrastructure, which is not the member's delay.
-                self.clients().get(self.target(&machine).ok()?).await.ok()?;
+                self.clients.get(self.target(&machine).ok()?).await.ok()?;
                 let response = timeout(limit, self.status(&machine)).await;
                 let status = response.ok()?.ok()?;
                 Some((machine, status))
@@ -160,7 +181,7 @@ impl EtcdClient<'_> {
         path: &str,
         body: &Value,
     ) -> Result<T, Error> {
-        let client: Client = self.clients().get(self.target(machine)?).await?;
+        let client: Client = self.clients.get(self.target(machine)?).await?;
         let request = post_request(path, body)?;
         let call = format!("POST {path} on {machine}");
         self.calls

@@ -30,7 +30,7 @@ use crate::model::backup::TIMEOUT;
 use crate::model::desired::Identity;
 use crate::model::time::after;
 
-pub use health::{state, state_with};
+pub use health::state;
 pub use history::{Entry, History, history_uid, trigger};
 pub use storage::Storage;
 pub use task::{Outcome, Task, TaskPod, blocked, failure, outcome, record, warning};
@@ -76,12 +76,7 @@ pub enum Step<'a> {
 }
 
 /// Returns the next step. Without one, plan again after a change or at the next full minute.
-pub fn next_step<'a>(input: &Input<'a>) -> Option<Step<'a>> {
-    next_step_with(input, &Storage::default())
-}
-
-/// Like [`next_step`], with what is known about the policy's Secrets and PVC.
-pub fn next_step_with<'a>(input: &Input<'a>, storage: &Storage) -> Option<Step<'a>> {
+pub fn next_step<'a>(input: &Input<'a>, storage: &Storage) -> Option<Step<'a>> {
     if input.cluster.is_some_and(|cluster| cluster.spec.paused) {
         return None;
     }

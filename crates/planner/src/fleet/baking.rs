@@ -37,7 +37,6 @@ pub enum Write<'a> {
 
 /// The next steps of one bake.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct Bake<'a> {
     /// A failed write holds up those after it.
     pub writes: Vec<Write<'a>>,
@@ -61,7 +60,6 @@ impl Bake<'_> {
 
 /// What to do about all node images.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct BakePlan<'a> {
     /// The bakes that guests wait for.
     pub bakes: BTreeMap<BakeKey, Bake<'a>>,

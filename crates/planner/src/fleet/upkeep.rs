@@ -15,7 +15,6 @@ const OLD_IMAGE: SignedDuration = SignedDuration::from_hours(90 * 24);
 
 /// A state that needs attention if it lasts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Concern {
     /// `spec.paused` is true.
     Paused,

@@ -40,7 +40,6 @@ impl Range {
 
 /// The autoscaler's objects in the infrastructure cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct AutoscalerState {
     /// Those that run it, its MachineSets and its Machines.
     pub objects: BTreeMap<(Kind, String), CsiObject>,

@@ -305,7 +305,6 @@ impl NodeImage {
 
 /// What a guest sees of the node images.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct NodeImages {
     /// Those that it may clone.
     pub baked: Vec<NodeImageStatus>,

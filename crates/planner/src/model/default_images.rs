@@ -48,7 +48,6 @@ impl Component {
 
 /// An operator's default images.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DefaultImages {
     /// Those that differ from their component's first default, by component.
     pub changed: BTreeMap<String, String>,

@@ -46,7 +46,6 @@ impl FromStr for Gateway {
 
 /// A guest's TLSRoute.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct Route {
     /// Identity.
     pub meta: Meta,

@@ -8,7 +8,6 @@ use guestcluster_api::spec::{Rotation, RotationStep};
 
 /// Which generations of CAs and keys are in use. It is the value of the label `guestcluster.dev/keys`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub struct Keys {
     /// Counts the changes of state.
     pub serial: u32,

@@ -22,7 +22,6 @@ pub(crate) fn has_policy_engine(status: &GuestClusterStatus) -> bool {
 
 /// The observed state. `None` means unknown, or not needed.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct SecurityState {
     /// The requests for kubelet serving certificates that are pending or approved, and each machine's
     /// latest denied one.
@@ -41,7 +40,6 @@ pub struct SecurityState {
 
 /// A CertificateSigningRequest for the signer `kubernetes.io/kubelet-serving`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct CertificateRequest {
     /// Name.
     pub name: String,
@@ -61,7 +59,6 @@ pub struct CertificateRequest {
 
 /// A write for `spec.security`.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum SecurityAction {
     /// Approve this request.
     Approve(CertificateRequest),

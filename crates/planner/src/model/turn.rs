@@ -4,7 +4,6 @@ use k8s_openapi::jiff::Timestamp;
 
 /// The value of [`labels::JOIN_TURN`](guestcluster_api::labels::JOIN_TURN).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Turn {
     /// The machine may not join yet.
     Waiting,

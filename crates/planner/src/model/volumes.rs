@@ -143,7 +143,6 @@ impl CsiState {
 
 /// A PersistentVolume's reclaim policy, or a VolumeSnapshotContent's deletion policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum ReclaimPolicy {
     /// The data is deleted with the guest.
     Delete,

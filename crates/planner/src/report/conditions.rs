@@ -33,7 +33,7 @@ pub(crate) use capacity::status as capacity;
 pub(crate) use storage::sharing as disks_sharing_storage;
 
 /// Conditions that appear once their feature is used, and then stay. `BackupHealthy` is not one:
-/// a guest without backups is worth a line, and released plugins read it.
+/// a guest without backups is worth a line.
 const OPTIONAL: [ConditionType; 11] = [
     ConditionType::MtuVerified,
     ConditionType::VolumesReady,
@@ -58,7 +58,7 @@ pub(super) fn conditions(
     now: Timestamp,
 ) -> Vec<Condition> {
     let generation = facts.desired.identity.generation;
-    let mut verdicts: BTreeMap<ConditionType, Verdict> = ConditionType::VARIANTS
+    let mut verdicts: BTreeMap<ConditionType, Verdict> = ConditionType::ALL
         .iter()
         .copied()
         .filter_map(|type_| {
@@ -96,7 +96,7 @@ pub(super) fn conditions(
             verdicts.remove(&type_);
         }
     }
-    let built = ConditionType::VARIANTS.iter().copied().filter_map(|type_| {
+    let built = ConditionType::ALL.iter().copied().filter_map(|type_| {
         let verdict = verdicts.remove(&type_)?;
         Some(condition(type_, verdict, generation, previous, now))
     });
@@ -119,7 +119,7 @@ pub(super) fn invalid(
             "The spec is invalid: see the Accepted condition",
         ),
     };
-    ConditionType::VARIANTS
+    ConditionType::ALL
         .iter()
         .copied()
         .filter(|type_| !is_omitted(*type_, previous))

@@ -84,7 +84,7 @@ impl Site {
             image: None,
             now: self.now,
         };
-        match backup::next_step_with(&input, &self.storage) {
+        match backup::next_step(&input, &self.storage) {
             None => return false,
             Some(Step::Create(backup)) => self.add(*backup),
             Some(Step::SetStatus(backup, status)) => {
@@ -159,7 +159,7 @@ impl Site {
     }
 
     fn state(&self) -> BackupState {
-        backup::state_with(
+        backup::state(
             &self.guest,
             &self.backups.iter().collect::<Vec<_>>(),
             Some(&self.storage),

@@ -170,8 +170,8 @@ impl Operation {
 }
 
 /// Returns an operation that exercises the activity, or why none does and what tests it instead.
-pub const fn covering(activity: Activity) -> Option<Result<Operation, &'static str>> {
-    Some(Ok(match activity {
+pub const fn covering(activity: Activity) -> Result<Operation, &'static str> {
+    Ok(match activity {
         Activity::Routing | Activity::HostDrain => Operation::Drain,
         Activity::Ownership => Operation::Orphan,
         Activity::Revocation => Operation::Revoke,
@@ -193,12 +193,9 @@ pub const fn covering(activity: Activity) -> Option<Result<Operation, &'static s
         Activity::Isolation | Activity::LoadBalancers | Activity::Pruning => Operation::Expose,
         Activity::FleetRollout => Operation::FleetRollout,
         Activity::ForcedDrain => {
-            return Some(Err(
-                "needs a HostMaintenance's clock: the tests of maintenance",
-            ));
+            return Err("needs a HostMaintenance's clock: the tests of maintenance");
         }
-        Activity::Defragmentation => return Some(Err("needs a database: e2e safety")),
-        Activity::DriftRepair => return Some(Err("needs whole objects: the situations of drift")),
-        _ => return None,
-    }))
+        Activity::Defragmentation => return Err("needs a database: e2e safety"),
+        Activity::DriftRepair => return Err("needs whole objects: the situations of drift"),
+    })
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use guestcluster_api::GuestClusterBackup;
 use guestcluster_api::backup::{BackupResult, FILE_ANNOTATION};
 use guestcluster_planner::backup::{
-    BackupState, History, Input, Step, Task, TaskPod, next_step, state,
+    BackupState, History, Input, Step, Storage, Task, TaskPod, next_step, state,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -39,6 +39,7 @@ impl World {
         state(
             &*self.in_force()?,
             &self.controllers.backups.list(),
+            Some(&Storage::default()),
             self.now,
         )
     }
@@ -49,13 +50,16 @@ impl World {
         }
         let seen = self.controllers.backups.clone();
         let cluster = self.in_force().map(std::borrow::Cow::into_owned);
-        let Some(step) = next_step(&Input {
-            cluster: cluster.as_ref(),
-            backups: &seen.list(),
-            pods: &seen.pods,
-            image: None,
-            now: self.now,
-        })
+        let Some(step) = next_step(
+            &Input {
+                cluster: cluster.as_ref(),
+                backups: &seen.list(),
+                pods: &seen.pods,
+                image: None,
+                now: self.now,
+            },
+            &Storage::default(),
+        )
         .map(|step| self.execute_backup_step(step)) else {
             self.controllers.backups.requeue = self.now + SignedDuration::from_mins(1);
             return;

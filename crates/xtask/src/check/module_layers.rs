@@ -53,12 +53,10 @@ const OPERATOR: Layers = Layers {
         &["backup_pods", "handoff", "n_plus_one"],
         &["controllers"],
         &["snapshot", "startup"],
-        &["compat"],
     ],
     peers: "controllers",
     peer: "controller",
-    // Only `controllers.rs` itself, not a controller.
-    aliases: &["compat", "controllers"],
+    aliases: &[],
 };
 
 /// Reports every path that does not point down.
@@ -232,7 +230,6 @@ mod tests {
     #[test]
     fn a_controller_neither_reexports_nor_extends_shared_code() {
         let (file, alias) = ("controllers/class", "pub use crate::writes::leader;");
-        assert_eq!(OPERATOR.of_module("controllers", alias), [""; 0]);
         assert_rejected(&OPERATOR, file, "re-exported", &[alias]);
         assert_rejected(
             &OPERATOR,

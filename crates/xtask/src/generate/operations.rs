@@ -32,7 +32,6 @@ fn matrix() -> Result<String> {
                 Rule::Runs => " ✓ |",
                 Rule::Waits => " · |",
                 Rule::Refused => " ✗ |",
-                rule => anyhow::bail!("the matrix of modes has no sign for {rule:?}"),
             });
         }
     }

@@ -16,9 +16,7 @@ type Descriptions = Vec<(&'static str, &'static str)>;
 /// Renders the GuestCluster reference page.
 pub fn guest_cluster(crd: &Value) -> Result<String> {
     let head = "# GuestCluster\n\n`guestcluster.dev/v1alpha1`, namespaced, short name `gc`. Where the Gateway API is installed, `gc` means GatewayClass.\n";
-    let conditions = ConditionType::VARIANTS
-        .iter()
-        .map(|c| (c.as_str(), c.meaning()));
+    let conditions = ConditionType::ALL.iter().map(|c| (c.as_str(), c.meaning()));
     let reasons = Reason::ALL.iter().map(|r| (r.as_str(), r.meaning()));
     let mut page = page(crd, head, conditions.collect(), reasons.collect())?;
     page.push_str(
@@ -70,9 +68,13 @@ pub fn rollout(crd: &Value) -> Result<String> {
 pub fn host_maintenance(crd: &Value) -> Result<String> {
     let head =
         "# HostMaintenance\n\n`guestcluster.dev/v1alpha1`, cluster-scoped, short name `hm`.\n";
-    let conditions = MaintenanceCondition::ALL.map(|c| (c.as_str(), c.meaning()));
-    let reasons = MaintenanceReason::ALL.map(|r| (r.as_str(), r.meaning()));
-    page(crd, head, conditions.into(), reasons.into())
+    let conditions = MaintenanceCondition::ALL
+        .iter()
+        .map(|c| (c.as_str(), c.meaning()));
+    let reasons = MaintenanceReason::ALL
+        .iter()
+        .map(|r| (r.as_str(), r.meaning()));
+    page(crd, head, conditions.collect(), reasons.collect())
 }
 
 fn page(

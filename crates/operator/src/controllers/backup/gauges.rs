@@ -61,7 +61,7 @@ fn emit(
         let key = NamespacedName::of(cluster.as_ref());
         let backups = by_guest.remove(&key).unwrap_or_default();
         let storage = storage.get(cluster, Duration::MAX);
-        let Some(state) = backup::state_with(cluster, &backups, storage.as_ref(), now) else {
+        let Some(state) = backup::state(cluster, &backups, storage.as_ref(), now) else {
             continue;
         };
         let history = History::of(cluster, &backups);

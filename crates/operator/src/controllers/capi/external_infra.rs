@@ -230,7 +230,7 @@ impl Monitor {
     }
 
     async fn connect(&self, credentials: &Credentials) -> Result<(Client, String), Error> {
-        let config = kubeconfig::config(&credentials.kubeconfig).await;
+        let config = kubeconfig::config(&credentials.kubeconfig);
         let mut config = config.map_err(|reason| self.connection_error(&reason))?;
         config.connect_timeout = Some(CONNECT_TIMEOUT);
         let namespace = credentials.namespace.clone();

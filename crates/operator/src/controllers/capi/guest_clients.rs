@@ -70,7 +70,7 @@ impl GuestClients {
         let text = text.ok_or_else(|| {
             connection_error(format!("key {KUBECONFIG_KEY} is missing or not text"))
         })?;
-        let config = kubeconfig::config(text).await.map_err(connection_error)?;
+        let config = kubeconfig::config(text).map_err(connection_error)?;
         build(config).map_err(|error| connection_error(error.to_string()))
     }
 

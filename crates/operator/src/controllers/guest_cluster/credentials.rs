@@ -72,7 +72,6 @@ pub(super) async fn execute(
             ]);
             credentials.objects.patch_metadata(service, |_| patch).await
         }
-        _ => Err(Error::Malformed("unknown action on credentials".to_owned())),
     }
 }
 

@@ -164,7 +164,7 @@ fn transition_event(before: &[Condition], after: &Condition) -> Option<EventReco
         .iter()
         .find(|condition| condition.type_ == after.type_)?;
     let was = &*previous.status;
-    let type_ = ConditionType::VARIANTS
+    let type_ = ConditionType::ALL
         .iter()
         .copied()
         .find(|type_| type_.as_str() == after.type_)?;

@@ -55,13 +55,8 @@ impl GuestApi<'_> {
         self.apply_configuration(labels::managers::GUEST, map).await
     }
 
-    /// Upgrades kube-proxy and CoreDNS, keeping a custom registry. Skips an add-on that was removed
-    /// or runs a differently named image.
-    pub async fn upgrade_addons(&self, version: &str) -> Result<(), Error> {
-        self.set_addon_images(version, None, version).await
-    }
-
-    /// [`upgrade_addons`](Self::upgrade_addons), following `spec.imageRepository` too.
+    /// Upgrades kube-proxy and CoreDNS, and follows `spec.imageRepository`. Skips an add-on that was
+    /// removed or runs a differently named image.
     pub async fn sync_addons(&self, desired: &Desired) -> Result<(), Error> {
         let (_, applied) = self.configuration(&self.client().await?).await?;
         if let Some(previous) = applied

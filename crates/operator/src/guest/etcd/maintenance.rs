@@ -71,7 +71,7 @@ impl EtcdClient<'_> {
 
     async fn prepare(&self, machine: &str, path: &str, body: &Value) -> Result<SlowRequest, Error> {
         let client = self
-            .clients()
+            .clients
             .uncached(self.target(machine)?, TIMEOUT)
             .await?;
         let request = post_request(path, body)?;

@@ -43,7 +43,7 @@ impl EtcdClient<'_> {
     }
 
     async fn metrics(&self, machine: &str) -> Option<String> {
-        let client = self.clients().get(self.target(machine).ok()?).await.ok()?;
+        let client = self.clients.get(self.target(machine).ok()?).await.ok()?;
         let response = client.request_text(Request::get("/metrics").body(Vec::new()).ok()?);
         let call = format!("GET /metrics on {machine}");
         self.calls.with_timeout(call, response).await.ok()

@@ -13,17 +13,9 @@ use crate::model::backup::{BackupState, TIMEOUT};
 use crate::model::schedule::Schedule;
 use crate::model::time::after;
 
-/// Returns the state of a guest that has `spec.backup`.
+/// Returns the state of a guest that has `spec.backup`. `storage` is `None` until the policy's Secrets
+/// and PVC have been read.
 pub fn state(
-    cluster: &GuestCluster,
-    backups: &[&GuestClusterBackup],
-    now: Timestamp,
-) -> Option<BackupState> {
-    state_with(cluster, backups, Some(&Storage::default()), now)
-}
-
-/// Like [`state`], with the policy's Secrets and PVC, or `None` until they have been read.
-pub fn state_with(
     cluster: &GuestCluster,
     backups: &[&GuestClusterBackup],
     storage: Option<&Storage>,

@@ -4,7 +4,6 @@ use k8s_openapi::jiff::Timestamp;
 
 /// The result of reading them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Storage {
     /// Why no Pod could use them.
     pub error: Option<String>,

@@ -20,7 +20,6 @@ use crate::model::volumes::snapshots::{NOT_SERVED, Snapshot};
 
 /// A change to one backup.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Step<'a> {
     /// The backup.
     pub backup: &'a GuestClusterBackup,

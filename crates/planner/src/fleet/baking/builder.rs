@@ -23,7 +23,6 @@ const GRACE_PERIOD: SignedDuration = SignedDuration::from_mins(5);
 
 /// The VM that bakes an image.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct Builder {
     /// Its VirtualMachine.
     pub vm: Option<Vm>,

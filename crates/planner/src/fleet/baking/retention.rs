@@ -19,7 +19,6 @@ const PAUSE: SignedDuration = SignedDuration::from_mins(20);
 
 /// The ResourceQuotas of a namespace.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Quotas {
     /// By name.
     pub limits: BTreeMap<String, ResourceQuota>,

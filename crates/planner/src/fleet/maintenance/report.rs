@@ -232,7 +232,7 @@ fn conditions(facts: &Facts<'_>, summary: &Summary, previous: &[Condition]) -> V
             (is_late, current)
         }
     };
-    let built = MaintenanceCondition::ALL.into_iter().map(|type_| {
+    let built = MaintenanceCondition::ALL.iter().copied().map(|type_| {
         let (is_true, (reason, message)) = each(type_);
         let status = if is_true { "True" } else { "False" };
         let (type_, reason) = (type_.as_str(), reason.as_str());

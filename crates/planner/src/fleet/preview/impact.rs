@@ -11,7 +11,6 @@ use crate::model::desired::Pool;
 
 /// How many workers can run Pods.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct UsableWorkers {
     /// Before the change.
     pub today: u32,

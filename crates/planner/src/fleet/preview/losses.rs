@@ -15,7 +15,6 @@ use crate::model::desired::Desired;
 
 /// A machine that is deleted with its disks.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Loss {
     /// The machine.
     pub machine: String,

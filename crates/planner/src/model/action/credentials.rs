@@ -8,7 +8,6 @@ use crate::model::keys::Keys;
 
 /// An action on a guest's credentials.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum CredentialsAction {
     /// Apply this ClusterRoleBinding in the guest, which unbinds every earlier group.
     BindAdmins(Value),

@@ -4,7 +4,6 @@ use super::{Action, Plan};
 
 /// What an attempt means for the rest of the plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Outcome {
     /// The action succeeded.
     Done,

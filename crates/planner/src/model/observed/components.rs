@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 /// The state of the guest's own components. `None` means unknown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Components {
     /// The controllers that have stopped renewing their Lease, such as `kube-scheduler`.
     pub leaderless: Option<Vec<&'static str>>,
@@ -16,7 +15,6 @@ pub struct Components {
 
 /// The guest's answer to a dry run of a component's write.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Refusal {
     /// Names the component and the write, and quotes the answer.
     pub message: String,

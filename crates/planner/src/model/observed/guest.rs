@@ -40,7 +40,6 @@ pub struct Guest {
 
 /// The progress of a DaemonSet's rollout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PodCounts {
     /// Nodes that should run a Pod.
     pub desired: u32,

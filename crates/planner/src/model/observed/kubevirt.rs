@@ -83,7 +83,6 @@ pub struct Vmi {
 
 /// The addresses of a VMI's launcher Pods, where they are known.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PodAddresses {
     /// Of the Pod that runs the VM.
     pub current: Option<String>,
@@ -95,7 +94,6 @@ pub struct PodAddresses {
 
 /// Why KubeVirt has paused a VM.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Pause {
     /// A read or write of one of its disks failed.
     StorageError,

@@ -19,7 +19,6 @@ pub(crate) const HOST_OUTAGE_TAINTS: [&str; 2] = [
 
 /// Why something other than a HostMaintenance wants a VM off its host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Eviction {
     /// It was evicted from a host that takes no new Pods, as by `kubectl drain`.
     Drain,
@@ -33,7 +32,6 @@ pub enum Eviction {
 
 /// What decides the meaning of a mark or a taint at this site.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct EvictionRules {
     /// KubeVirt's `nodeDrainTaintKey`, if it is set.
     pub drain_taint: Option<String>,

@@ -43,7 +43,6 @@ const HOST_SERVICES: [(RangeInclusive<u16>, &str); 22] = [
 
 /// How LoadBalancer Services get their addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LoadBalancing {
     /// The classes whose Services get the hosts' own addresses. The default class is the empty string.
     pub on_hosts: BTreeSet<String>,

@@ -12,7 +12,6 @@ use crate::model::observed::{Observed, Vmi};
 
 /// A VolumeAttachment of the driver.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Attachment {
     /// Name.
     pub name: String,

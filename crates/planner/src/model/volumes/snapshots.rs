@@ -11,7 +11,6 @@ pub(crate) const NOT_SERVED: &str = "the infrastructure cluster does not serve V
 
 /// A VolumeSnapshot of the infrastructure cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
 pub struct Snapshot {
     /// Identity.
     pub meta: Meta,

@@ -233,7 +233,8 @@ fn recreated_object_waits_for_its_guest_and_adopts_its_file() {
         image: None,
         now: site.now,
     };
-    let Some(Step::SetStatus(_, status)) = backup::next_step(&input) else {
+    let Some(Step::SetStatus(_, status)) = backup::next_step(&input, &backup::Storage::default())
+    else {
         panic!("the wait has no message");
     };
     assert_eq!(status.phase, BackupPhase::Pending);

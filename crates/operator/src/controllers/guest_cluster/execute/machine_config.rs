@@ -7,7 +7,7 @@ use guestcluster_api::names;
 use guestcluster_api::spec::{self, Topology};
 use guestcluster_bootstrap::{
     Binding, ClusterConfig, Components, Endpoint, MachineConfig, Role as BootRole, Taint,
-    cluster_configuration_with,
+    cluster_configuration,
 };
 use guestcluster_planner::action::{FirstBoot, UserData};
 use guestcluster_planner::decide::endpoint::requested;
@@ -124,7 +124,7 @@ pub(super) fn configuration(
     let components = components(desired, names);
     let pool = desired.pool(names::CONTROL_PLANE_POOL);
     let options = pool.map(|pool| render::bootstrap_options(desired, pool, None));
-    let json = cluster_configuration_with(&cluster, &components, &options.unwrap_or_default());
+    let json = cluster_configuration(&cluster, &components, &options.unwrap_or_default());
     to_yaml(&json.map_err(render_error)?).map_err(Error::Malformed)
 }
 

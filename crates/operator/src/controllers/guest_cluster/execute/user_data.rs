@@ -5,8 +5,8 @@ use std::net::SocketAddrV4;
 use guestcluster_api::labels::{self, Role};
 use guestcluster_api::names;
 use guestcluster_bootstrap::{
-    Options, OtherGeneration, Secrets, TOKEN_LIFETIME, USER_DATA_KEY, join_token, render_with,
-    scrubbed, sending_database,
+    Options, OtherGeneration, Secrets, TOKEN_LIFETIME, USER_DATA_KEY, join_token, render, scrubbed,
+    sending_database,
 };
 use guestcluster_pki::{BootstrapToken, ClusterPki};
 use guestcluster_planner::action::{CaKind, FirstBoot, UserData, VersionedRef};
@@ -63,7 +63,7 @@ pub(super) async fn write_user_data(
             token: &token,
         }
     };
-    let user_data = render_with(&config, &options, &secrets)
+    let user_data = render(&config, &options, &secrets)
         .map_err(|error| render_error(&request.machine, &error))?;
     let joins = request.boot != FirstBoot::Init && !request.waits();
     if joins {

@@ -31,7 +31,6 @@ pub(crate) async fn execute(
             state.security.found.published = Some(Box::new(written));
             return Ok(());
         }
-        _ => return Err(Error::Malformed("unknown security action".to_owned())),
     };
     (state.security.guest_read, state.security.found.requests) = (None, None);
     guest

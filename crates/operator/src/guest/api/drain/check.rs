@@ -29,7 +29,6 @@ type Nodes = BTreeMap<String, GuestNode>;
 
 /// What a drain of a Node would meet.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct DrainPreview {
     /// What would block it.
     pub blocker: Option<String>,
