@@ -25,11 +25,4 @@ pub mod status;
 pub mod updates;
 mod variant_name;
 
-pub use backup::GuestClusterBackup;
-pub use class::GuestClusterClass;
-pub use conditions::{ConditionType, Reason};
-pub use host_maintenance::{HostMaintenance, HostMaintenanceSpec, HostMaintenanceStatus};
 pub use pod_failure::PodFailure;
-pub use rollout::GuestClusterRollout;
-pub use spec::{GuestCluster, GuestClusterSpec};
-pub use status::GuestClusterStatus;

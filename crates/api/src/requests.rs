@@ -32,7 +32,11 @@ impl Request {
     }
 
     /// Returns the value that makes the request now. A request with any other is spent.
-    pub fn value<'a>(self, cluster: &'a crate::GuestCluster, machine: &str) -> Option<&'a String> {
+    pub fn value<'a>(
+        self,
+        cluster: &'a crate::spec::GuestCluster,
+        machine: &str,
+    ) -> Option<&'a String> {
         let status = cluster.status.as_ref()?;
         let workers = status.workers.iter().flat_map(|pool| &pool.machines);
         let mut machines = workers.chain(&status.control_plane.machines);

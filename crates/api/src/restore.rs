@@ -110,7 +110,7 @@ impl Edit {
     }
 }
 
-impl crate::GuestCluster {
+impl crate::spec::GuestCluster {
     /// Returns the state of the edit that `spec.restore.revertPatch` reverts.
     pub fn restore_edit(&self) -> Edit {
         let request = self

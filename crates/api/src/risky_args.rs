@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
-use crate::GuestClusterSpec;
+use crate::spec::GuestClusterSpec;
 
 const CA: &str = "/etc/kubernetes/pki/ca.crt";
 const CIPHERS: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,\

@@ -12,9 +12,9 @@ use kube::{CustomResource, KubeSchema, ResourceExt};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::GuestCluster;
 use crate::backup::{CRON_MESSAGE, CRON_RULE};
 use crate::class::REVISION;
+use crate::spec::GuestCluster;
 use crate::spec::schema::OBJECT_NAME;
 
 /// Moves the guests of a class to its current revision: canaries first, then waves.

@@ -73,7 +73,7 @@ pub struct GuestClusterStatus {
     pub spec_digest: Option<String>,
     /// The spec with the edit of a restore, while the one from before has taken its place.
     #[serde(skip)]
-    pub edited_spec: Option<std::sync::Arc<crate::GuestClusterSpec>>,
+    pub edited_spec: Option<std::sync::Arc<crate::spec::GuestClusterSpec>>,
     /// For a hibernated guest: when it must run again, so that its certificates are renewed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resume_by: Option<Time>,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::GuestClusterSpec;
+use crate::spec::GuestClusterSpec;
 
 /// The effect of an edit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +69,7 @@ impl Effect {
 }
 
 /// Immutable fields that can keep a guest from getting its first machine. They can be corrected while
-/// [`awaits_first_machine`](crate::GuestClusterStatus::awaits_first_machine) holds.
+/// [`awaits_first_machine`](crate::status::GuestClusterStatus::awaits_first_machine) holds.
 pub const CORRECTABLE: &[&str] = &[
     "controlPlane.endpoint.gateway",
     "controlPlane.endpoint.port",
@@ -80,7 +80,7 @@ pub const CORRECTABLE: &[&str] = &[
     "network.serviceCIDR",
 ];
 
-impl crate::GuestClusterStatus {
+impl crate::status::GuestClusterStatus {
     /// Returns whether no machine, existing or reserved, and no restored data depends on the spec.
     pub fn awaits_first_machine(&self) -> bool {
         !self.initialised

@@ -107,7 +107,7 @@ impl Member {
     }
 
     /// Returns the status of a healthy member that has applied all earlier writes.
-    pub fn healthy_status(&self) -> Result<Status, Error> {
+    pub(crate) fn healthy_status(&self) -> Result<Status, Error> {
         if let Some(problem) = self.status()?.problem {
             return Err(io::Error::other(problem).into());
         }

@@ -14,9 +14,10 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use guestcluster_api::names;
 use guestcluster_api::release::Release;
 use guestcluster_api::restore::SnapshotTask;
-use guestcluster_api::{GuestCluster, names};
+use guestcluster_api::spec::GuestCluster;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::server::WebPkiClientVerifier;

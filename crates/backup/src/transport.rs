@@ -88,7 +88,7 @@ impl Client {
     }
 
     /// Trusts `ca`, which may hold the server's own certificate, or else the public CAs.
-    pub fn for_s3(ca: Option<&[u8]>, proxy: Option<Intercept>) -> io::Result<Self> {
+    pub(crate) fn for_s3(ca: Option<&[u8]>, proxy: Option<Intercept>) -> io::Result<Self> {
         let tls = tls_builder()?;
         let (roots, provider) = (Arc::new(roots(ca)?), tls.crypto_provider().clone());
         let verifier = Verifier {
@@ -128,7 +128,7 @@ impl Client {
     }
 
     /// Like [`Self::send`], with headers.
-    pub fn send_with(
+    pub(crate) fn send_with(
         &self,
         method: Method,
         url: &str,

@@ -116,12 +116,3 @@ pub fn scrubbed(config: &MachineConfig) -> Result<UserData, Error> {
     let command = vec!["/bin/sh", files::RESTART];
     CloudConfig::new(&config.name, files::restart(), command).to_user_data()
 }
-
-/// Renders NoCloud meta-data for VMs run without KubeVirt. KubeVirt generates the same, with the
-/// firmware UUID as `instance_id`.
-pub fn meta_data(config: &MachineConfig, instance_id: &str) -> String {
-    format!(
-        "instance-id: {instance_id}\nlocal-hostname: {}\n",
-        config.name
-    )
-}

@@ -8,7 +8,7 @@ mod guest;
 use std::collections::BTreeMap;
 
 use guest::{Guest, TOKEN, machine, parse};
-use guestcluster_bootstrap::{Binding, MachineConfig, Options, Role, meta_data, render, scrubbed};
+use guestcluster_bootstrap::{Binding, MachineConfig, Options, Role, render, scrubbed};
 use serde_json::Value;
 
 /// Far below a Secret's 1 MiB, to catch content that was included by accident.
@@ -164,15 +164,6 @@ fn debug_output_shows_no_secret() {
     for secret in guest::secret_lines() {
         assert!(!shown.contains(&secret), "{shown}");
     }
-}
-
-#[test]
-fn meta_data_has_hostname_and_instance_id() {
-    let config = machine(Binding::Bridge, Role::JoinWorker);
-    assert_eq!(
-        meta_data(&config, "9f0c"),
-        "instance-id: 9f0c\nlocal-hostname: prod-general-1\n"
-    );
 }
 
 #[test]

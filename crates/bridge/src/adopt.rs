@@ -25,8 +25,4 @@ pub use backup::KEY as COPY_KEY;
 pub use change::{Change, Next, Write};
 pub use convert::shared_image_namespace;
 pub use evaluate::{Adoption, adopt};
-pub use inventory::Member;
-pub use observed::{Backup, Guest, Kind, Object, Observed, Secret};
-pub use plan::{Goal, Plan, Step};
-pub use preflight::{Finding, Reason, Verdict};
 pub use progress::{Phase, current_phase, next, vmi_uids};

@@ -1,17 +1,14 @@
 //! API groups, labels, annotations, finalizers and object names of Cluster API and its KubeVirt
 //! provider (CAPK).
 
-pub use guestcluster_api::labels::{CAPI_CLUSTER as CLUSTER_NAME, CAPI_ROLE as ROLE};
-pub use guestcluster_api::names::secrets::kubeconfig as kubeconfig_secret;
-
 /// The API group of Cluster, Machine, MachineSet, MachineDeployment and MachineHealthCheck.
 pub const CORE: &str = "cluster.x-k8s.io";
 /// The phase of `kubeadm init` that installs kube-proxy.
-pub const KUBE_PROXY_PHASE: &str = "addon/kube-proxy";
+pub(crate) const KUBE_PROXY_PHASE: &str = "addon/kube-proxy";
 /// The API group of KubevirtCluster, KubevirtMachine and their templates.
 pub const INFRASTRUCTURE: &str = "infrastructure.cluster.x-k8s.io";
 /// The API group of KubeadmConfig and KubeadmConfigTemplate.
-pub const BOOTSTRAP: &str = "bootstrap.cluster.x-k8s.io";
+pub(crate) const BOOTSTRAP: &str = "bootstrap.cluster.x-k8s.io";
 /// The API group of KubeadmControlPlane.
 pub const CONTROL_PLANE: &str = "controlplane.cluster.x-k8s.io";
 

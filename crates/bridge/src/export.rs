@@ -18,9 +18,8 @@ mod workers;
 use std::collections::BTreeMap;
 
 use guestcluster_api::labels::Role;
-use guestcluster_api::{GuestCluster, GuestClusterSpec};
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::{Settings, SpecErrors};
+use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
+use guestcluster_planner::model::desired::{Desired, Settings, SpecErrors};
 use k8s_openapi::api::core::v1::Secret;
 use serde_json::{Value, json};
 

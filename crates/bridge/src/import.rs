@@ -15,7 +15,7 @@ pub(crate) mod validity;
 pub(crate) mod value;
 mod workers;
 
-use guestcluster_api::GuestCluster;
+use guestcluster_api::spec::GuestCluster;
 use serde_json::Value;
 
 pub use objects::ImportError;

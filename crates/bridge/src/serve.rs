@@ -14,7 +14,7 @@ pub mod action;
 mod address;
 pub mod capacity;
 mod cluster;
-pub mod condition;
+pub(crate) mod condition;
 mod diagnosis;
 mod disk;
 mod endpoint;
@@ -37,16 +37,13 @@ pub mod virtual_machine;
 use guestcluster_foreign::capk::KubevirtCluster;
 use k8s_openapi::jiff::Timestamp;
 
-pub use action::{Action, Owner, Plan, RETRY_BACKOFF, Target};
+use action::Plan;
 pub use diagnosis::{DISK_POLL, pending_disks};
 pub use endpoint::service_namespace;
 pub use eviction::eviction_status;
-pub use observed::{
-    ExtraKind, Guest, Infra, Machine, Observed, Refusal, Schema, UserData, infra_secret,
-};
+use observed::Observed;
 pub use scheduling::{kept_claims, placement, shares_cpus};
 pub use status::is_progress;
-pub use virtual_machine::requires_anti_affinity;
 
 /// Plans the actions and statuses for a Cluster.
 pub fn plan(observed: &Observed, now: Timestamp) -> Plan {

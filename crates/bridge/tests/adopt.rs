@@ -17,7 +17,9 @@ use std::collections::BTreeSet;
 
 use edits::{Edit, cascading_edits, edits, set_api_server_file, warnings};
 use fixture::{all, first, healthy_cluster};
-use guestcluster_bridge::adopt::{Adoption, Change, Finding, Guest, Kind, Reason, adopt};
+use guestcluster_bridge::adopt::observed::{Guest, Kind};
+use guestcluster_bridge::adopt::preflight::{Finding, Reason};
+use guestcluster_bridge::adopt::{Adoption, Change, adopt};
 use serde_json::{Value, json};
 
 fn edited(edit: Edit) -> Adoption {

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 
 use crate::support::{self, cluster, full, variants};
 use fields::{alternatives, fields};
-use guestcluster_api::GuestCluster;
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_bridge::export::{ApiVersion, Export, Handling, Options, export};
 use guestcluster_bridge::import::{ImportError, import};
 use kube::CustomResourceExt;

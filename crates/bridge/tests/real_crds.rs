@@ -14,10 +14,10 @@
 mod server;
 mod statuses;
 
-use guestcluster_api::GuestCluster;
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_bridge::export::{ApiVersion, Options, export};
 use guestcluster_bridge::import::import;
-use guestcluster_bridge::serve::Schema;
+use guestcluster_bridge::serve::observed::Schema;
 use kube::CustomResourceExt;
 use serde_json::json;
 use server::Api;

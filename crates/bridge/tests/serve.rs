@@ -28,7 +28,9 @@ mod user_data;
 pub(crate) mod world;
 
 use guestcluster_bridge::capi;
-use guestcluster_bridge::serve::{Action, Schema, is_progress, plan};
+use guestcluster_bridge::serve::action::Action;
+use guestcluster_bridge::serve::observed::Schema;
+use guestcluster_bridge::serve::{is_progress, plan};
 use guestcluster_foreign::capk::{Endpoint, KubevirtMachineStatus};
 use serde_json::{Value, json};
 use world::{World, condition};

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use guestcluster_api::{GuestCluster, GuestClusterSpec};
+use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
 use json_patch::merge;
 use serde_json::{Value, json};
 

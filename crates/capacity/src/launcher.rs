@@ -108,7 +108,7 @@ impl Launcher {
     }
 
     /// Returns the memory that KubeVirt adds to the `compute` container, in bytes.
-    pub fn memory_overhead(&self) -> Quantity {
+    pub(crate) fn memory_overhead(&self) -> Quantity {
         let mut overhead = self.page_tables() + PROCESSES + VCPU * self.cpus.max(1);
         overhead += IO_THREAD;
         if self.overcommitted_cpu.is_none() {

@@ -6,7 +6,9 @@ mod text;
 
 use anyhow::{anyhow, bail};
 use clap::{Args, ValueEnum};
-use guestcluster_bridge::adopt::{Adoption, Goal, Kind, Observed, adopt, current_phase};
+use guestcluster_bridge::adopt::observed::{Kind, Observed};
+use guestcluster_bridge::adopt::plan::Goal;
+use guestcluster_bridge::adopt::{Adoption, adopt, current_phase};
 use kube::Client;
 use serde_json::{Value, json};
 

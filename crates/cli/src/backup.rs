@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::{Args, Subcommand};
-use guestcluster_api::backup::{BackupPhase, GuestClusterBackupSpec};
-use guestcluster_api::{GuestCluster, GuestClusterBackup};
-use guestcluster_planner::desired::InForce;
+use guestcluster_api::backup::{BackupPhase, GuestClusterBackup, GuestClusterBackupSpec};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::model::desired::InForce;
 use guestcluster_shell::error::is_absent;
 use kube::api::PostParams;
 use kube::{Api, ResourceExt};
@@ -56,7 +56,7 @@ enum Command {
         image: Option<String>,
         /// The chart value helperPods, as JSON; default: that of the operator, if you may read its Deployment.
         #[arg(long, value_name = "JSON")]
-        helper_pods: Option<guestcluster_planner::site::HelperPods>,
+        helper_pods: Option<guestcluster_planner::model::site::helper_pods::HelperPods>,
     },
 }
 
@@ -261,7 +261,7 @@ fn table(backups: &[GuestClusterBackup]) -> String {
     let mut lines = vec![header.split(' ').map(str::to_owned).collect()];
     for backup in backups {
         let status = backup.status.clone().unwrap_or_default();
-        let trigger = guestcluster_planner::backup::trigger(backup);
+        let trigger = guestcluster_planner::features::backup::trigger(backup);
         let verdict = status
             .rehearsal
             .as_ref()

@@ -7,10 +7,8 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result};
 use clap::Args;
 use guestcluster_operator::snapshot::Snapshot;
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::InForce;
-use guestcluster_planner::desired::Settings;
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::model::desired::{Desired, InForce, Settings};
+use guestcluster_shell::store::NamespacedName;
 use kube::{Api, Client};
 
 use crate::connection::{Connection, list, server_error};

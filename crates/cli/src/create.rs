@@ -5,8 +5,7 @@ mod security;
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::Settings;
+use guestcluster_planner::model::desired::{Desired, Settings};
 use serde_json::{Value, json};
 
 use crate::connection::Connection;

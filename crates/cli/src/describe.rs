@@ -6,9 +6,8 @@ mod tree;
 use anyhow::Result;
 use clap::Args;
 use guestcluster_operator::snapshot;
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::machines::machines;
+use guestcluster_planner::facts::machines::machines;
+use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_shell::clock::now;
 
 use crate::connection::Connection;

@@ -4,12 +4,12 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, anyhow, bail};
 use clap::{Args, ValueEnum};
-use guestcluster_api::spec::EndpointType;
-use guestcluster_api::{GuestCluster, names};
+use guestcluster_api::names;
+use guestcluster_api::spec::{EndpointType, GuestCluster};
 use guestcluster_bridge::export::{self, ApiVersion, Export, Handling};
-use guestcluster_planner::desired::InForce;
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::model::desired::InForce;
 use guestcluster_shell::error::is_absent;
+use guestcluster_shell::store::NamespacedName;
 use k8s_openapi::api::core::v1::{Secret, Service};
 use kube::{Api, Client, ResourceExt};
 use serde_json::json;

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
+use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::operations::Activity;
-use guestcluster_api::{ConditionType, GuestCluster};
-use guestcluster_planner::desired::InForce;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::model::desired::InForce;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
@@ -186,7 +187,8 @@ mod tests {
             })
         });
         for (rejected, expected) in [(0, "Hibernated"), (1, "Hibernated. Reconciling")] {
-            let mut cluster = GuestCluster::new("a", guestcluster_api::GuestClusterSpec::default());
+            let mut cluster =
+                GuestCluster::new("a", guestcluster_api::spec::GuestClusterSpec::default());
             let status = json!({ "conditions": conditions, "rejectedWrites": rejected });
             cluster.status = serde_json::from_value(status).unwrap();
             let (line, _) = progress(&cluster, ConditionType::Hibernated, |_| false).unwrap();

@@ -22,7 +22,8 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail, ensure};
 use clap::Args;
-use guestcluster_api::{GuestCluster, GuestClusterStatus};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::prober::Prober;
 use k8s_openapi::api::core::v1::Node;

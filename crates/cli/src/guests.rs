@@ -1,12 +1,12 @@
 //! Looks up GuestClusters.
 
 use anyhow::{Result, anyhow};
-use guestcluster_api::class::AppliedClass;
+use guestcluster_api::class::{AppliedClass, GuestClusterClass};
 use guestcluster_api::operations::{Activity, Mode, Signals};
-use guestcluster_api::{GuestCluster, GuestClusterClass};
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_operator::snapshot::ListError;
-use guestcluster_planner::class;
-use guestcluster_planner::desired::InForce;
+use guestcluster_planner::fleet::class;
+use guestcluster_planner::model::desired::InForce;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::{Api, Client, ResourceExt};
 use serde_json::json;

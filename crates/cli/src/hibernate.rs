@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use clap::Args;
-use guestcluster_api::{ConditionType, Reason};
+use guestcluster_api::conditions::{ConditionType, Reason};
 use serde_json::json;
 
 use crate::connection::Connection;

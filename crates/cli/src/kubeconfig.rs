@@ -12,13 +12,13 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::Args;
-use guestcluster_api::GuestCluster;
 use guestcluster_api::names::secrets;
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_pki::{
     CertificateAuthority, ClientProfile, KUBECONFIG_KEY, Kubeconfig, KubeconfigFacts, SecretData,
     Validity,
 };
-use guestcluster_planner::desired::Identity;
+use guestcluster_planner::model::desired::Identity;
 use guestcluster_shell::clock::now;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};

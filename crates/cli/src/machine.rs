@@ -4,10 +4,11 @@ mod drain;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
+use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::requests::Request;
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_api::status::MachineStatus;
-use guestcluster_api::{ConditionType, GuestCluster};
-use guestcluster_planner::machines::{Phase, recorded};
+use guestcluster_planner::facts::machines::{Phase, recorded};
 use kube::ResourceExt;
 use serde_json::{Value, json};
 

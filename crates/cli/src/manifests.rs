@@ -8,8 +8,8 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use guestcluster_api::GuestCluster;
-use guestcluster_shell::NamespacedName;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_shell::store::NamespacedName;
 use serde_json::Value;
 
 use crate::guests::object_name;

@@ -8,7 +8,7 @@ use clap::{Args, ValueEnum};
 use guestcluster_api::labels;
 use guestcluster_foreign::core::{HostNode, LauncherPod};
 use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
-use guestcluster_planner::inventory::{self, Objects};
+use guestcluster_planner::facts::inventory::{self, Objects};
 use kube::{Api, Client, ResourceExt};
 
 use crate::connection::{Connection, explain, is_forbidden, list};

@@ -10,16 +10,17 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use guestcluster_api::{GuestCluster, GuestClusterStatus};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_capacity::{Allocation, Usage};
 use guestcluster_operator::snapshot::Snapshot;
-use guestcluster_planner::desired::InForce;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::n_plus_one::Fleet;
-use guestcluster_planner::preview::{Change, preview};
-use guestcluster_planner::{Desired, Observed};
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::facts::n_plus_one;
+use guestcluster_planner::fleet::preview::{Change, preview};
+use guestcluster_planner::model::desired::{Desired, InForce, Settings};
+use guestcluster_planner::model::n_plus_one::Fleet;
+use guestcluster_planner::model::observed::Observed;
 use guestcluster_shell::clock::now;
+use guestcluster_shell::store::NamespacedName;
 use kube::Client;
 
 use crate::connection::Connection;
@@ -202,7 +203,7 @@ impl Session {
     /// Updates the snapshot, and compares the N+1 results before and after.
     fn record(&mut self, guest: Planned, usage: Usage) -> Option<NPlusOne> {
         let snapshot = self.snapshot.as_mut()?;
-        let analyze = |s: &Snapshot| s.fleet.analyze(&s.hosts, &s.usage);
+        let analyze = |s: &Snapshot| n_plus_one::analyze(&s.fleet, &s.hosts, &s.usage);
         let (name, before) = (guest.key.to_string(), analyze(snapshot));
         self.planned.push(guest);
         snapshot.fleet = fleet(snapshot, &self.planned, None);
@@ -252,7 +253,7 @@ fn fleet(snapshot: &Snapshot, planned: &[Planned], except: Option<NamespacedName
         .collect();
     let mut fleet = snapshot.fleet_without(&keys);
     for guest in planned {
-        fleet.add(&guest.desired, &guest.status, &guest.holdings);
+        n_plus_one::add_guest(&mut fleet, &guest.desired, &guest.status, &guest.holdings);
     }
     fleet
 }

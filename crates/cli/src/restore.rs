@@ -14,10 +14,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::operations::Activity;
 use guestcluster_api::restore::{RestorePhase, RestoreRequest, RestoreStatus};
-use guestcluster_api::{GuestCluster, Reason};
-use guestcluster_planner::desired::InForce;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::model::desired::InForce;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
+use guestcluster_api::conditions::{ConditionType, Reason};
 use guestcluster_api::operations::Activity;
-use guestcluster_api::spec::{Rotation, RotationStep};
-use guestcluster_api::{ConditionType, GuestCluster, Reason};
+use guestcluster_api::spec::{GuestCluster, Rotation, RotationStep};
 use serde_json::json;
 
 use crate::adopt::execute::prompt;
@@ -175,7 +175,8 @@ mod tests {
 
     /// A guest of generation 2 that has been asked to trust new keys.
     fn guest(observed: i64, reason: &str) -> GuestCluster {
-        let mut cluster = GuestCluster::new("a", guestcluster_api::GuestClusterSpec::default());
+        let mut cluster =
+            GuestCluster::new("a", guestcluster_api::spec::GuestClusterSpec::default());
         cluster.metadata.generation = Some(2);
         let status = json!({
             "observedGeneration": observed,

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use guestcluster_api::GuestCluster;
-use guestcluster_api::spec::Toleration;
+use guestcluster_api::spec::{GuestCluster, Toleration};
 use kube::Resource;
 use serde_json::{Value, json};
 

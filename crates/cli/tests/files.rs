@@ -16,7 +16,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use guestcluster_api::GuestCluster;
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_envtest::{Server, tools};
 use kube::api::PostParams;
 use kube::{Api, CustomResourceExt};

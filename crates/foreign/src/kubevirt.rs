@@ -168,9 +168,6 @@ pub struct VirtualMachineInstanceStatus {
     /// Conditions.
     #[serde(default)]
     pub conditions: Vec<VmCondition>,
-    /// Running launcher Pods by UID, with their hosts.
-    #[serde(default)]
-    pub active_pods: BTreeMap<String, String>,
     /// Host from which the VMI is being evicted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evacuation_node_name: Option<String>,

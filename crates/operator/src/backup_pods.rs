@@ -2,9 +2,9 @@
 
 pub(crate) mod storage;
 
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::pod_ids::PodIds;
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::model::desired::Settings;
+use guestcluster_planner::model::pod_ids::PodIds;
+use guestcluster_shell::store::NamespacedName;
 use kube::ResourceExt;
 
 use crate::cache::stores::Stores;

@@ -3,10 +3,10 @@
 //! No controller imports another. Each gets only the clients and caches that it needs.
 
 pub(crate) mod addons;
-pub(crate) mod backup;
+pub mod backup;
 pub(crate) mod baking;
 pub mod capi;
 pub(crate) mod class;
-pub mod guest_cluster;
+pub(crate) mod guest_cluster;
 pub(crate) mod guest_metrics;
 pub mod host_maintenance;

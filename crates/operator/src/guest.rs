@@ -2,7 +2,7 @@
 
 pub(crate) mod addresses;
 pub mod api;
-pub mod client_cache;
-pub mod etcd;
-pub mod host_monitor;
+pub(crate) mod client_cache;
+pub(crate) mod etcd;
+pub(crate) mod host_monitor;
 pub(crate) mod patient;

@@ -11,7 +11,7 @@ pub mod error;
 pub mod guest;
 mod handoff;
 mod infra_api;
-pub mod json_pointer;
+pub(crate) mod json_pointer;
 mod mutex;
 pub mod n_plus_one;
 pub mod secrets;
@@ -21,6 +21,3 @@ mod task;
 mod timing;
 mod warning_events;
 mod writes;
-
-pub use controllers::backup::subcommands;
-pub use error::Error;

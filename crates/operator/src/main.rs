@@ -3,9 +3,9 @@
 use std::process::{ExitCode, Termination};
 
 use clap::Parser;
+use guestcluster_operator::controllers::backup::subcommands;
 use guestcluster_operator::startup::args::{Args, LogFormat};
 use guestcluster_operator::startup::run;
-use guestcluster_operator::subcommands;
 use guestcluster_shell::telemetry::{self, Format};
 use tracing::error;
 

@@ -11,14 +11,15 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use guestcluster_api::GuestCluster;
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_capacity::{Host, Usage};
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::n_plus_one::{Analysis, Drains, Feasibility, Fleet, FleetView};
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::facts::n_plus_one;
+use guestcluster_planner::fleet::drains::Drains;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::n_plus_one::{Analysis, Feasibility, Fleet, FleetView};
 use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::queue::Queue;
+use guestcluster_shell::store::NamespacedName;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::{debug, error};
@@ -96,7 +97,8 @@ pub(crate) fn fleet(
         architecture::select_for_guest(stores, &mut desired);
         if let Some(status) = cluster.status.as_ref().filter(|_| is_live) {
             let key = NamespacedName::of(cluster.as_ref());
-            fleet.add(
+            n_plus_one::add_guest(
+                &mut fleet,
                 &desired,
                 status,
                 &allocations(stores, &key, &desired.identity.uid),
@@ -114,17 +116,12 @@ pub(crate) fn fleet(
 
 impl Analyzer {
     /// Signals that an input may have changed.
-    pub fn invalidate(&self) {
+    pub(crate) fn invalidate(&self) {
         self.shared.changed.notify_one();
     }
 
-    /// Returns whether all machines fit without `host`, if that was analyzed at or after `since`.
-    pub fn result_since(&self, host: &str, since: Instant) -> Feasibility {
-        self.result(host, |latest| latest.observed_at >= since)
-    }
-
-    /// Like [`Self::result_since`], but only if the analysis saw exactly these drains. An older one
-    /// may have given the same capacity to a drain that has started since.
+    /// Returns whether all machines fit without `host`, if that was analyzed at or after `since` with
+    /// exactly these drains. An older analysis may have given the same capacity to another drain.
     pub(crate) fn drain_result(&self, host: &str, since: Instant, drains: &Drains) -> Feasibility {
         self.result(host, |latest| {
             latest.observed_at >= since && latest.inputs.drains == *drains
@@ -141,7 +138,7 @@ impl Analyzer {
 
     /// Returns the latest result for `host`, if it includes Cluster API machines. It lags changes
     /// by seconds.
-    pub fn latest_result(&self, host: &str) -> Feasibility {
+    pub(crate) fn latest_result(&self, host: &str) -> Feasibility {
         self.result(host, |latest| latest.inputs.includes_capi)
     }
 
@@ -159,7 +156,7 @@ impl Analyzer {
     }
 
     /// Counts the hosts that fail the N+1 check. `None` before the first run.
-    pub fn failing_hosts(&self) -> Option<usize> {
+    pub(crate) fn failing_hosts(&self) -> Option<usize> {
         let latest = lock(&self.shared.latest).clone();
         latest.map(|latest| latest.results.failing_hosts())
     }
@@ -174,7 +171,7 @@ impl Analyzer {
     }
 
     /// Reruns the analysis on every change. The stores must have synced.
-    pub async fn run_forever(
+    pub(crate) async fn run_forever(
         self,
         stores: Stores,
         capi: CapiMachines,
@@ -230,7 +227,7 @@ impl Analyzer {
             } = &inputs;
             let results = Analysis {
                 drains: drains.analyze(fleet, hosts, usage),
-                ..fleet.analyze(hosts, usage)
+                ..n_plus_one::analyze(fleet, hosts, usage)
             };
             (inputs, results)
         };
@@ -274,7 +271,7 @@ fn changed_guests(previous: Option<&Analysis>, results: &Analysis) -> Vec<Namesp
 
 #[cfg(test)]
 mod tests {
-    use guestcluster_planner::n_plus_one::{GuestAnalysis, Loss};
+    use guestcluster_planner::model::n_plus_one::{GuestAnalysis, Loss};
 
     use super::*;
 
@@ -307,7 +304,7 @@ mod tests {
     fn result_is_unknown_before_first_run() {
         let analyzer = Analyzer::default();
         assert_eq!(
-            analyzer.result_since("host-1", monotonic()),
+            analyzer.drain_result("host-1", monotonic(), &Drains::default()),
             Feasibility::NotAsked
         );
         assert_eq!(analyzer.failing_hosts(), None);
@@ -339,15 +336,18 @@ mod tests {
         let (observed_at, later) = (monotonic(), monotonic() + Duration::from_secs(1));
         analyzer.set(analysis(observed_at, true));
         assert_eq!(
-            analyzer.result_since("host-1", observed_at),
+            analyzer.drain_result("host-1", observed_at, &Drains::default()),
             Feasibility::Fits
         );
         assert_eq!(
-            analyzer.result_since("host-1", later),
+            analyzer.drain_result("host-1", later, &Drains::default()),
             Feasibility::NotAsked
         );
         analyzer.set(analysis(later, true));
-        assert_eq!(analyzer.result_since("host-1", later), Feasibility::Fits);
+        assert_eq!(
+            analyzer.drain_result("host-1", later, &Drains::default()),
+            Feasibility::Fits
+        );
     }
 
     #[test]

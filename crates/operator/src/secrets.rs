@@ -1,7 +1,7 @@
 //! Reads Secrets on demand. Their data is never cached.
 
-pub mod body;
-pub mod key_pool;
+pub(crate) mod body;
+pub(crate) mod key_pool;
 
 use guestcluster_pki::SecretData;
 use guestcluster_shell::apply::Writer;

@@ -3,10 +3,10 @@
 pub mod args;
 mod contexts;
 mod election;
-pub mod gauges;
+pub(crate) mod gauges;
 mod pod_mtu;
 mod tasks;
-pub mod watches;
+pub(crate) mod watches;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,8 +14,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use guestcluster_api::labels::managers;
-use guestcluster_planner::desired::Settings;
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::model::desired::Settings;
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::backoff::Jitter;
 use guestcluster_shell::client::connect;
@@ -26,6 +25,7 @@ use guestcluster_shell::kubeconfig;
 use guestcluster_shell::metrics::Metrics;
 use guestcluster_shell::queue::{Limits, Loop, Queue};
 use guestcluster_shell::shutdown::{self, Cause, Shutdown};
+use guestcluster_shell::store::NamespacedName;
 use k8s_openapi::api::core::v1::Pod;
 use kube::config::Kubeconfig;
 use kube::{Api, Client, Config};
@@ -183,8 +183,8 @@ fn settings(args: &Args) -> Settings {
         image: args.image.clone(),
         etcd_repository: args.etcd_repository.clone(),
         csi: args.csi.clone().into(),
-        default_images: guestcluster_planner::desired::DefaultImages::default(),
-        load_balancers: guestcluster_planner::load_balancers::Limits {
+        default_images: guestcluster_planner::model::default_images::DefaultImages::default(),
+        load_balancers: guestcluster_planner::model::load_balancers::limits::Limits {
             max_per_guest: args.max_load_balancers,
             max_ports_per_guest: args.max_load_balancer_ports,
             annotations: args.load_balancer_annotations.clone(),
@@ -197,7 +197,7 @@ fn settings(args: &Args) -> Settings {
         helper_pods: Arc::new(args.helper_pods.clone()),
         isolation: Arc::new(args.isolation.clone()),
         gateways: args.gateways.clone(),
-        autoscaler: guestcluster_planner::autoscaling::Images::new(
+        autoscaler: guestcluster_planner::model::autoscaling::Images::new(
             args.autoscaler_repository.clone(),
             args.autoscaler_tags.clone(),
         ),

@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use guestcluster_api::GuestCluster;
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_envtest::{Server, tools};
 use guestcluster_shell::apply::Writer;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;

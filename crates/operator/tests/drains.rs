@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use guestcluster_envtest::{Server, tools};
 use guestcluster_operator::guest::api::{Connection, GuestApi, NodeFilter};
-use guestcluster_planner::observed::{Guest as State, GuestPod};
+use guestcluster_planner::model::observed::{Guest as State, GuestPod};
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::clock::now;
 use guestcluster_shell::kubeconfig;

@@ -12,7 +12,8 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 
-use guestcluster_api::{GuestCluster, HostMaintenance};
+use guestcluster_api::host_maintenance::HostMaintenance;
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_envtest::{Server, tools};
 use kube::{Client, Config, CustomResourceExt};
 use serde_json::{Value, json};

@@ -8,13 +8,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
 use guestcluster_api::updates::Effect;
-use guestcluster_api::{GuestCluster, GuestClusterSpec, Reason};
 use guestcluster_envtest::{Server, tools};
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::Settings;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_testkit::build::cluster;
 use guestcluster_testkit::schema::{Field, Samples, offering_samples};
-use guestcluster_testkit::{World, cluster};
+use guestcluster_testkit::world::World;
 use kube::api::{ApiResource, DynamicObject, ListParams, Patch, PatchParams, PostParams};
 use kube::{Api, CustomResourceExt, ResourceExt};
 use serde_json::{Value, json};

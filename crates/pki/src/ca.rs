@@ -28,15 +28,6 @@ impl CaKind {
     /// All kinds.
     pub const ALL: [Self; 3] = [Self::Kubernetes, Self::Etcd, Self::FrontProxy];
 
-    /// Returns the suffix of the CA's Secret, `<cluster>-<suffix>`.
-    pub const fn secret_suffix(self) -> &'static str {
-        match self {
-            Self::Kubernetes => "ca",
-            Self::Etcd => "etcd",
-            Self::FrontProxy => "proxy",
-        }
-    }
-
     /// Returns the common name of a generated CA.
     pub const fn common_name(self) -> &'static str {
         match self {

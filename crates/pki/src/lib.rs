@@ -39,8 +39,8 @@ pub use kubeconfig::{Kubeconfig, KubeconfigDocument, KubeconfigFacts};
 pub use private_key::PrivateKey;
 pub use request::RequestedIdentity;
 pub use secret::{
-    BOOTSTRAP_TOKEN_SECRET_TYPE, CLUSTER_SECRET_TYPE, KUBECONFIG_KEY, KUBECONFIG_SECRET_SUFFIX,
-    SecretData, TLS_CERTIFICATE_KEY, TLS_PRIVATE_KEY_KEY,
+    BOOTSTRAP_TOKEN_SECRET_TYPE, CLUSTER_SECRET_TYPE, KUBECONFIG_KEY, SecretData,
+    TLS_CERTIFICATE_KEY, TLS_PRIVATE_KEY_KEY,
 };
 pub use service_account::{ServiceAccountKeys, SigningAlgorithm};
 pub use token::{BOOTSTRAP_TOKEN_NAMESPACE, BootstrapToken};

@@ -55,7 +55,7 @@ impl PrivateKey {
     }
 
     /// Returns the public key as PEM, in the format of service-account keys.
-    pub fn public_key_pem(&self) -> Result<String, Error> {
+    pub(crate) fn public_key_pem(&self) -> Result<String, Error> {
         Ok(pem::encode("PUBLIC KEY", &self.public_key_der()?).to_string())
     }
 

@@ -21,9 +21,6 @@ pub const TLS_PRIVATE_KEY_KEY: &str = "tls.key";
 /// Key of a kubeconfig.
 pub const KUBECONFIG_KEY: &str = "value";
 
-/// Suffix of the Secret `<cluster>-kubeconfig`.
-pub const KUBECONFIG_SECRET_SUFFIX: &str = "kubeconfig";
-
 /// The `data` of a Secret. Values are zeroized on drop and redacted in `Debug`.
 #[derive(Clone, Default)]
 pub struct SecretData(BTreeMap<String, Zeroizing<Vec<u8>>>);

@@ -28,9 +28,6 @@ pub struct ServiceAccountKeys {
 }
 
 impl ServiceAccountKeys {
-    /// Suffix of the Secret `<cluster>-sa`.
-    pub const SECRET_SUFFIX: &'static str = "sa";
-
     /// Generates a key pair.
     pub fn generate(algorithm: SigningAlgorithm) -> Result<Self, Error> {
         let private = match algorithm {

@@ -36,7 +36,7 @@ impl Validity {
 
     /// Caps the end of the period at `limit`.
     #[must_use]
-    pub fn until_at_most(self, limit: i64) -> Self {
+    pub(crate) fn until_at_most(self, limit: i64) -> Self {
         Self {
             not_after: self.not_after.min(limit),
             ..self

@@ -33,21 +33,16 @@ fn assert_signed(certificate: &Certificate, by: &CertificateAuthority) {
 }
 
 #[rstest]
-#[case(CaKind::Kubernetes, "kubernetes-ca", "ca")]
-#[case(CaKind::Etcd, "etcd-ca", "etcd")]
-#[case(CaKind::FrontProxy, "front-proxy-ca", "proxy")]
-fn new_ca_is_backdated_and_lasts_ten_years(
-    #[case] kind: CaKind,
-    #[case] common_name: &str,
-    #[case] suffix: &str,
-) {
+#[case(CaKind::Kubernetes, "kubernetes-ca")]
+#[case(CaKind::Etcd, "etcd-ca")]
+#[case(CaKind::FrontProxy, "front-proxy-ca")]
+fn new_ca_is_backdated_and_lasts_ten_years(#[case] kind: CaKind, #[case] common_name: &str) {
     let ca = generate_ca(kind);
     let certificate = ca.certificate();
     assert!(certificate.is_ca());
     assert_eq!(certificate.subject().common_name, common_name);
     assert_eq!(certificate.validity().not_before, NOW - BACKDATE);
     assert_eq!(certificate.not_after(), NOW + CA_LIFETIME);
-    assert_eq!(kind.secret_suffix(), suffix);
     assert!(certificate.matches(ca.key()).unwrap());
     assert_signed(certificate, &ca);
 }

@@ -3,30 +3,30 @@
 //! This layer is read-only: it plans no actions.
 
 pub(crate) mod availability;
-pub(crate) mod backends;
-pub(crate) mod backup;
+pub mod backends;
+pub mod backup;
 pub(crate) mod baking;
 pub(crate) mod blockers;
 pub(crate) mod capacity;
-pub(crate) mod drift;
-pub(crate) mod endpoint;
+pub mod drift;
+pub mod endpoint;
 pub(crate) mod etcd;
 pub(crate) mod eviction;
 pub(crate) mod images;
-pub(crate) mod inventory;
+pub mod inventory;
 pub(crate) mod kept_address;
 pub(crate) mod local_volumes;
-pub(crate) mod machines;
+pub mod machines;
 pub(crate) mod migration;
-pub(crate) mod mode;
-pub(crate) mod n_plus_one;
+pub mod mode;
+pub mod n_plus_one;
 pub(crate) mod networks;
 pub(crate) mod newer_settings;
-pub(crate) mod node_update;
+pub mod node_update;
 pub(crate) mod ordinals;
-pub(crate) mod preflight;
+pub mod preflight;
 pub(crate) mod priority;
-pub(crate) mod probes;
+pub mod probes;
 pub(crate) mod quorum;
 pub(crate) mod quota;
 pub(crate) mod removal;
@@ -43,8 +43,9 @@ pub(crate) mod window;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use guestcluster_api::names;
 use guestcluster_api::operations::{Activity, Mode, Signals};
-use guestcluster_api::{GuestClusterStatus, names};
+use guestcluster_api::status::GuestClusterStatus;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::manifests;

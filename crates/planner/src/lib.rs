@@ -18,21 +18,17 @@
 
 // The layers from the top down (ADR 25). Each imports only those below it.
 
-mod exports;
-
-mod plan;
+pub mod plan;
 pub mod report;
 
-mod fleet;
+pub mod fleet;
 
-mod features;
+pub mod features;
 
-mod lifecycle;
+pub mod lifecycle;
 
-mod facts;
+pub mod facts;
 
-mod manifests;
+pub mod manifests;
 
-mod model;
-
-pub use exports::*;
+pub mod model;

@@ -1,22 +1,22 @@
 //! Renders the managed objects as JSON. A machine's objects depend only on the spec, never on
 //! observed hosts or the operator's version.
 
-pub(crate) mod allocatable;
+pub mod allocatable;
 pub(crate) mod autoscaler;
-pub(crate) mod backup_pod;
+pub mod backup_pod;
 pub(crate) mod baking;
 mod canonical;
-pub(crate) mod csi;
+pub mod csi;
 mod disk;
 pub(crate) mod flannel;
 mod hash;
 mod image;
 mod machine;
 mod migration;
-pub(crate) mod mirrors;
+pub mod mirrors;
 mod mounts;
-pub(crate) mod mtu;
-pub(crate) mod network_policy;
+pub mod mtu;
+pub mod network_policy;
 pub(crate) mod nics;
 mod node;
 pub(crate) mod security;
@@ -34,26 +34,26 @@ use crate::model::action::{Kind, Object};
 use crate::model::desired::{Desired, Identity, Pool};
 use crate::model::node_update;
 
+pub(crate) use disk::retained_labels;
 pub(crate) use disk::with_access_mode;
-pub use disk::{etcd_disk, machine_disks, retained_labels, root_disk};
-pub use flannel::{cni_digest, flannel};
+pub use disk::{etcd_disk, machine_disks, root_disk};
+pub(crate) use flannel::cni_digest;
+pub use flannel::flannel;
+pub(crate) use hash::template_hashes;
 pub(crate) use hash::{certificate_digest, template_aliases};
-pub use hash::{configuration_digest, template_hash, template_hashes};
+pub use hash::{configuration_digest, template_hash};
 pub use image::{golden, golden_for, golden_name, golden_name_for, golden_names, source_in};
 pub(crate) use image::{has_golden, local_pvc};
 pub use machine::{firmware_uuid, network_data, virtual_machine};
+pub use migration::migration_policy;
 pub(crate) use migration::{allow_bridged_migration, avoid_rebalancing};
-pub use migration::{
-    can_migrate, migrates_within, migration_name, migration_policy, migration_policy_digest,
-    vmi_migration,
+pub(crate) use migration::{
+    can_migrate, migrates_within, migration_name, migration_policy_digest, vmi_migration,
 };
-pub use network_policy::network_policy;
 pub use node::{bootstrap_options, files_digest, node_file};
-pub use service::{
-    address_service, address_slice, endpoint_digest, endpoint_service, former_address_service,
-    former_endpoint_service,
-};
+pub use service::{address_service, address_slice, endpoint_digest, endpoint_service};
 pub(crate) use service::{applied_endpoint, with_ipv4};
+pub(crate) use service::{former_address_service, former_endpoint_service};
 
 /// Returns the labels of every object of a cluster.
 pub fn cluster_labels(desired: &Desired) -> BTreeMap<String, String> {
@@ -123,7 +123,7 @@ pub fn secret_metadata(desired: &Desired, name: &str, purpose: &str) -> Value {
 }
 
 /// Builds the metadata of a machine's user-data Secret.
-pub fn user_data_metadata(desired: &Desired, pool: &Pool, machine: &str) -> Value {
+pub(crate) fn user_data_metadata(desired: &Desired, pool: &Pool, machine: &str) -> Value {
     let mut labels = machine_labels(desired, pool, machine);
     labels.insert(
         labels::SECRET.to_owned(),

@@ -1,7 +1,8 @@
 //! The steps of a plan, in order.
 
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::operations::{Activity, Mode};
-use guestcluster_api::{GuestClusterStatus, Reason};
+use guestcluster_api::status::GuestClusterStatus;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::facts::preflight::candidate_error;

@@ -1,22 +1,23 @@
 //! Computes the status of a GuestCluster.
 
-pub(crate) mod class;
+pub mod class;
 mod conditions;
 
 use guestcluster_api::labels::Role;
+use guestcluster_api::names;
 use guestcluster_api::operations::{Activity, Mode};
-use guestcluster_api::spec::Topology;
-use guestcluster_api::status::{ControlPlaneStatus, MachineStatus, PoolStatus};
-use guestcluster_api::{GuestCluster, GuestClusterStatus, names};
+use guestcluster_api::spec::{GuestCluster, Topology};
+use guestcluster_api::status::{ControlPlaneStatus, GuestClusterStatus, MachineStatus, PoolStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::facts::availability::{self, handover};
-use crate::facts::kept_address;
 use crate::facts::machines::{MachineView, Phase, machines};
 use crate::facts::ordinals::Ordinals;
 use crate::facts::verdict::Facts;
-use crate::facts::{drain_timeout, endpoint, initialised, local_volumes, mode, newer_settings};
+use crate::facts::{
+    drain_timeout, endpoint, initialised, kept_address, local_volumes, mode, newer_settings,
+};
 use crate::features::{addons, autoscaling, baking, credentials, drift, hibernation, mtu, restore};
 use crate::lifecycle::disruption::{REMEDIATION_RESET_AFTER, remediations};
 use crate::lifecycle::{operator_change, promotion, record};

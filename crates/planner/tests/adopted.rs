@@ -2,14 +2,14 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels;
 use guestcluster_api::spec::EndpointType;
-use guestcluster_planner::Action;
-use guestcluster_planner::machines::recorded;
-use guestcluster_planner::observed::Probe;
-use guestcluster_testkit::build::ClusterBuilder;
-use guestcluster_testkit::{ReconcileFault, Step, World, cluster};
+use guestcluster_planner::facts::machines::recorded;
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::observed::Probe;
+use guestcluster_testkit::build::{ClusterBuilder, cluster};
+use guestcluster_testkit::world::{ReconcileFault, Step, World};
 
 const MAX_TICKS: u32 = 2400;
 
@@ -58,7 +58,7 @@ fn adoption_restarts_no_machine() {
     settle(&mut world);
     let after = world.observe().instances;
     let uids = |all: &std::collections::BTreeMap<String, _>| -> Vec<String> {
-        let uid = |i: &guestcluster_planner::observed::Vmi| i.meta.uid.clone();
+        let uid = |i: &guestcluster_planner::model::observed::Vmi| i.meta.uid.clone();
         all.values().map(uid).collect()
     };
     assert_eq!(uids(&before), uids(&after));
@@ -103,7 +103,7 @@ fn scales_adopted_control_plane_up() {
 #[test]
 fn scale_down_removes_adopted_machines_first() {
     let mut world = adopted(prod());
-    world.infra_mut().hosts = guestcluster_testkit::guest_infra(6).hosts;
+    world.infra_mut().hosts = guestcluster_testkit::build::guest_infra(6).hosts;
     world.step(Step::Scale(5));
     settle(&mut world);
     world.step(Step::Scale(3));
@@ -123,7 +123,8 @@ fn drain_replaces_adopted_machines() {
         world.step(Step::Drain(number));
         settle(&mut world);
         let vmis = world.observe().instances;
-        let is_on_host = |i: &guestcluster_planner::observed::Vmi| i.host.as_deref() == Some(host);
+        let is_on_host =
+            |i: &guestcluster_planner::model::observed::Vmi| i.host.as_deref() == Some(host);
         assert!(!vmis.values().any(is_on_host), "{}", world.log());
         assert_eq!(world.running().len(), 4);
     }
@@ -186,7 +187,7 @@ fn loss_of_only_adopted_member_needs_intervention() {
         world.reconcile(ReconcileFault::None);
     }
     let (plan, _) = world.dry_run();
-    let reports_loss = |blocker: &guestcluster_planner::Blocker| {
+    let reports_loss = |blocker: &guestcluster_planner::model::action::Blocker| {
         blocker.reason == Reason::Lost
             && blocker.needs_person
             && blocker.message.contains("prod-cp-x1")

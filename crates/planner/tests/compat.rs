@@ -13,10 +13,14 @@ mod release_8df3e22;
 mod release_8f77208;
 mod stored_guest;
 
-use guestcluster_api::{GuestCluster, GuestClusterBackup, HostMaintenance, Reason};
-use guestcluster_planner::addons::inventory::{Entry, ObjectId};
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::{Desired, backup, render};
+use guestcluster_api::backup::GuestClusterBackup;
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::host_maintenance::HostMaintenance;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::features::addons::inventory::{Entry, ObjectId};
+use guestcluster_planner::features::backup;
+use guestcluster_planner::manifests;
+use guestcluster_planner::model::desired::{Desired, Settings};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
@@ -31,7 +35,7 @@ fn hashes(cluster: &GuestCluster) -> Value {
         .map(|pool| {
             (
                 pool.name.clone(),
-                render::template_hash(&desired, pool).into(),
+                manifests::template_hash(&desired, pool).into(),
             )
         })
         .collect();
@@ -39,9 +43,9 @@ fn hashes(cluster: &GuestCluster) -> Value {
     let sans = ["api.example.com".to_owned()];
     json!({
         "templates": templates,
-        "kubeadmConfig": render::configuration_digest(&desired, &endpoint, &sans),
-        "goldenImage": render::golden_name(&desired),
-        "firmwareUUID": render::firmware_uuid(&desired, "cp-1"),
+        "kubeadmConfig": manifests::configuration_digest(&desired, &endpoint, &sans),
+        "goldenImage": manifests::golden_name(&desired),
+        "firmwareUUID": manifests::firmware_uuid(&desired, "cp-1"),
     })
 }
 

@@ -3,10 +3,8 @@
 use guestcluster_api::labels::Role;
 use guestcluster_api::spec::{Device, DeviceKind, Profile, Rollout, Taint};
 use guestcluster_capacity::Quantity;
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::Settings;
-use guestcluster_testkit::build::{ClusterBuilder, start};
-use guestcluster_testkit::cluster;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_testkit::build::{ClusterBuilder, cluster, start};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;

@@ -9,15 +9,14 @@ use guestcluster_api::labels;
 use guestcluster_api::labels::Role;
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::spec::{RotationStep, Topology};
-use guestcluster_planner::observed::Progress;
-use guestcluster_testkit::build::ClusterBuilder;
-use guestcluster_testkit::{Fault, RestoreKind, pairs};
-use guestcluster_testkit::{ReconcileFault, Step, World, cluster};
+use guestcluster_planner::model::observed::Progress;
+use guestcluster_testkit::build::{ClusterBuilder, cluster};
+use guestcluster_testkit::pairs;
+use guestcluster_testkit::world::{Fault, ReconcileFault, RestoreKind, Step, World};
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::strategy::ValueTree;
-use proptest::test_runner::RngSeed;
-use proptest::test_runner::TestRunner;
+use proptest::test_runner::{RngSeed, TestRunner};
 
 /// In two-second ticks: longer than all kubeadm timeouts plus the token TTL.
 const MAX_TICKS: u32 = 2400;
@@ -101,7 +100,7 @@ fn operation() -> impl Strategy<Value = Step> {
     prop_oneof![
         6 => select(simple),
         8 => (select(SWITCHES.to_vec()), on()).prop_map(|(step, is_on)| step(is_on)),
-        3 => (select(guestcluster_testkit::Feature::ALL), on()).prop_map(|(feature, is_on)| Step::Switch(feature, is_on)),
+        3 => (select(guestcluster_testkit::world::Feature::ALL), on()).prop_map(|(feature, is_on)| Step::Switch(feature, is_on)),
         1 => (role(), any::<bool>()).prop_map(|(role, is_on)| Step::Replace(role, is_on)),
         1 => (role(), any::<bool>()).prop_map(|(role, is_on)| Step::Restart(role, is_on)),
         1 => select(rotations).prop_map(Step::Rotate),

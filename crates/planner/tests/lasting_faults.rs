@@ -2,10 +2,11 @@
 
 #![cfg(test)]
 
-use guestcluster_api::ConditionType::{Reconciling, Stalled};
+use guestcluster_api::conditions::ConditionType::{Reconciling, Stalled};
 use guestcluster_api::restore::RestorePhase;
+use guestcluster_testkit::build::cluster;
 use guestcluster_testkit::pairs::settle;
-use guestcluster_testkit::{Fault, RestoreKind, Step, World, cluster};
+use guestcluster_testkit::world::{Fault, RestoreKind, Step, World};
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 

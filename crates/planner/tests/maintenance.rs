@@ -7,13 +7,13 @@ mod live_migration;
 mod local_disks;
 
 use guestcluster_api::host_maintenance::{
-    CapacityPolicy, HostMaintenanceStatus, MaintenancePhase as Phase, MaintenanceState as State,
+    CapacityPolicy, HostMaintenance, HostMaintenanceSpec, HostMaintenanceStatus,
+    MaintenancePhase as Phase, MaintenanceState as State,
 };
-use guestcluster_api::{HostMaintenance, HostMaintenanceSpec};
-use guestcluster_planner::maintenance::{
+use guestcluster_planner::fleet::maintenance::{
     Action, EvictionStatus, HostedMachine, Node, Observed, Plan, Request, draining_hosts, plan,
 };
-use guestcluster_planner::n_plus_one::Feasibility;
+use guestcluster_planner::model::n_plus_one::Feasibility;
 use guestcluster_testkit::build::start;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;

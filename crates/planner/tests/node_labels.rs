@@ -5,10 +5,12 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::labels;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::observed::{GuestNode, Observed, Probe};
-use guestcluster_planner::{Action, Desired, plan};
-use guestcluster_testkit::{World, cluster};
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::observed::{GuestNode, Observed, Probe};
+use guestcluster_planner::plan::plan;
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::World;
 
 const NODE: &str = "prod-cp-2";
 

@@ -3,14 +3,12 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use guestcluster_api::status::{ControlPlaneStatus, GuestClusterStatus, MachineStatus, PoolStatus};
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::machines::{Phase, machines};
-use guestcluster_planner::observed::{
+use guestcluster_planner::facts::machines::{Phase, machines};
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::observed::{
     Disk, Etcd, EtcdMember, Guest, GuestNode, Meta, Observed, Probe, Secret, Vm, Vmi,
 };
-use guestcluster_testkit::build::start;
-use guestcluster_testkit::cluster;
+use guestcluster_testkit::build::{cluster, start};
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 

@@ -5,14 +5,13 @@ mod take_back;
 
 use guestcluster_api::labels::Role;
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_planner::Action;
-use guestcluster_planner::machines::recorded;
-use guestcluster_planner::observed::Probe;
-use guestcluster_testkit::build::ClusterBuilder;
+use guestcluster_planner::facts::machines::recorded;
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::observed::Probe;
+use guestcluster_testkit::build::{ClusterBuilder, cluster, guest_infra};
 use guestcluster_testkit::model::RECONCILE;
-use guestcluster_testkit::{
-    ReconcileFault, RestoreKind, Step, Transition, World, cluster, guest_infra, pairs,
-};
+use guestcluster_testkit::pairs;
+use guestcluster_testkit::world::{ReconcileFault, RestoreKind, Step, Transition, World};
 
 const MAX_TICKS: u32 = 2400;
 
@@ -306,7 +305,7 @@ fn settles_with_too_few_hosts() {
     assert!(world.is_idle());
     let (plan, _) = world.dry_run();
     assert!(
-        matches!(plan.requeue, guestcluster_planner::Requeue::At(at, _)
+        matches!(plan.requeue, guestcluster_planner::model::action::Requeue::At(at, _)
         if at.duration_since(world.now()).as_secs() >= 60)
     );
 }
@@ -526,7 +525,7 @@ fn finishes_the_removal_of_a_member_that_has_no_node_yet(#[case] disturb: fn(&mu
 fn does_not_migrate_a_machine_that_has_just_restarted() {
     let mut world = settled(prod().migratable());
     world.step(Step::Rebalance(0));
-    let migrated = |plan: &guestcluster_planner::Plan| {
+    let migrated = |plan: &guestcluster_planner::model::action::Plan| {
         let mut actions = plan.actions.iter();
         actions.find_map(|action| action.needs_same_instance().map(str::to_owned))
     };

@@ -2,14 +2,13 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use guestcluster_api::labels;
 use guestcluster_api::spec::{
-    Device, DeviceKind, Disk, EndpointType, ImagePvc, Numa, Profile, Topology,
+    Device, DeviceKind, Disk, EndpointType, GuestCluster, ImagePvc, Numa, Profile, Topology,
 };
-use guestcluster_api::{GuestCluster, labels};
-use guestcluster_planner::desired::{Pool, Settings};
-use guestcluster_planner::{Desired, render};
-use guestcluster_testkit::build::ClusterBuilder;
-use guestcluster_testkit::cluster;
+use guestcluster_planner::manifests;
+use guestcluster_planner::model::desired::{Desired, Pool, Settings};
+use guestcluster_testkit::build::{ClusterBuilder, cluster};
 use rstest::rstest;
 use serde_json::json;
 
@@ -52,10 +51,10 @@ fn rich() -> ClusterBuilder {
 fn template_hashes_never_change() {
     let (plain, rich) = (desired(&prod().build()), desired(&rich().build()));
     let hashes = [
-        render::template_hash(&plain, pool(&plain, "cp")),
-        render::template_hash(&plain, pool(&plain, "general")),
-        render::template_hash(&rich, pool(&rich, "cp")),
-        render::template_hash(&rich, pool(&rich, "general")),
+        manifests::template_hash(&plain, pool(&plain, "cp")),
+        manifests::template_hash(&plain, pool(&plain, "general")),
+        manifests::template_hash(&rich, pool(&rich, "cp")),
+        manifests::template_hash(&rich, pool(&rich, "general")),
     ];
     assert_eq!(
         hashes,
@@ -82,10 +81,10 @@ fn devices_get_unique_names_and_change_hash() {
         ];
     });
     let (with, without) = (desired(&with.build()), desired(&prod().build()));
-    let hash = |desired: &Desired, name| render::template_hash(desired, pool(desired, name));
+    let hash = |desired: &Desired, name| manifests::template_hash(desired, pool(desired, name));
     assert_ne!(hash(&with, "general"), hash(&without, "general"));
     assert_eq!(hash(&with, "cp"), hash(&without, "cp"));
-    let vm = render::virtual_machine(&with, pool(&with, "general"), "prod-general-1", None).body;
+    let vm = manifests::virtual_machine(&with, pool(&with, "general"), "prod-general-1", None).body;
     let devices = &vm["spec"]["template"]["spec"]["domain"]["devices"];
     let gpu = |name| {
         json!({
@@ -107,7 +106,7 @@ fn topology_changes_control_plane_hash() {
     let hash = |topology| {
         let cluster = cluster("prod").with(|spec| spec.topology = topology);
         let desired = desired(&cluster.build());
-        render::template_hash(&desired, pool(&desired, "cp"))
+        manifests::template_hash(&desired, pool(&desired, "cp"))
     };
     assert_eq!(hash(Topology::Dedicated), "7b4f619efe637349");
     assert_ne!(hash(Topology::Converged), hash(Topology::Dedicated));
@@ -122,7 +121,8 @@ fn lab_has_no_anti_affinity() {
     };
     let (lab, production) = (desired(Profile::Lab), desired(Profile::Production));
     let spec = |desired: &Desired| {
-        let mut vm = render::virtual_machine(desired, pool(desired, "cp"), "prod-cp-1", None).body;
+        let mut vm =
+            manifests::virtual_machine(desired, pool(desired, "cp"), "prod-cp-1", None).body;
         vm["spec"]["template"]["spec"]["readinessProbe"].take();
         vm["spec"].take()
     };
@@ -133,7 +133,7 @@ fn lab_has_no_anti_affinity() {
     let profile = labels.unwrap().remove("guestcluster.dev/profile");
     assert_eq!(profile.unwrap(), "lab");
     assert_eq!(lab_spec, production_spec);
-    let hash = |desired: &Desired, name| render::template_hash(desired, pool(desired, name));
+    let hash = |desired: &Desired, name| manifests::template_hash(desired, pool(desired, name));
     assert_eq!(hash(&production, "cp"), "7b4f619efe637349");
     assert_ne!(hash(&lab, "cp"), hash(&production, "cp"));
     assert_eq!(hash(&lab, "general"), hash(&production, "general"));
@@ -143,7 +143,7 @@ fn lab_has_no_anti_affinity() {
 fn hash_depends_only_on_pool_template() {
     let hashes = |cluster: &GuestCluster| {
         let desired = desired(cluster);
-        let hash = |name| render::template_hash(&desired, pool(&desired, name));
+        let hash = |name| manifests::template_hash(&desired, pool(&desired, name));
         (hash("cp"), hash("general"))
     };
     let (control_plane, worker) = hashes(&prod().build());
@@ -180,7 +180,7 @@ fn hash_depends_only_on_pool_template() {
 #[test]
 fn firmware_uuid_is_stable_and_unique() {
     let desired = desired(&prod().build());
-    let uuid = |machine| render::firmware_uuid(&desired, machine);
+    let uuid = |machine| manifests::firmware_uuid(&desired, machine);
     assert_eq!(uuid("prod-cp-1"), "48b5a730-ace6-83e8-a4a0-1278489d3cb7");
     assert_ne!(uuid("prod-cp-1"), uuid("prod-cp-2"));
 }
@@ -189,7 +189,7 @@ fn firmware_uuid_is_stable_and_unique() {
 fn machines() {
     let (plain, rich) = (desired(&prod().build()), desired(&rich().build()));
     let vm = |desired, name, machine| {
-        let vm = render::virtual_machine(desired, pool(desired, name), machine, None);
+        let vm = manifests::virtual_machine(desired, pool(desired, name), machine, None);
         vm.body
     };
     insta::assert_yaml_snapshot!("vm_of_a_control_plane", vm(&plain, "cp", "prod-cp-1"));
@@ -208,14 +208,14 @@ fn machines() {
 fn disks() {
     let rich = desired(&rich().build());
     let control_plane = pool(&rich, "cp");
-    let etcd = render::etcd_disk(&rich, control_plane, "prod-cp-1").unwrap();
-    insta::assert_yaml_snapshot!("golden_image", render::golden(&rich).body);
+    let etcd = manifests::etcd_disk(&rich, control_plane, "prod-cp-1").unwrap();
+    insta::assert_yaml_snapshot!("golden_image", manifests::golden(&rich).body);
     insta::assert_yaml_snapshot!(
         "root_disk",
-        render::root_disk(&rich, control_plane, "prod-cp-1").body
+        manifests::root_disk(&rich, control_plane, "prod-cp-1").body
     );
     insta::assert_yaml_snapshot!("etcd_disk", etcd.body);
-    assert!(render::etcd_disk(&rich, pool(&rich, "general"), "prod-general-1").is_none());
+    assert!(manifests::etcd_disk(&rich, pool(&rich, "general"), "prod-general-1").is_none());
 }
 
 /// Live migration settings change the VM and its disks, but not the golden image.
@@ -226,7 +226,7 @@ fn migratable_machine() {
         desired(&rich().migratable().build()),
     );
     let machine = pool(&migratable, "cp");
-    let vm = render::virtual_machine(&migratable, machine, "prod-cp-1", None).body;
+    let vm = manifests::virtual_machine(&migratable, machine, "prod-cp-1", None).body;
     let template = &vm["spec"]["template"];
     let interface = &template["spec"]["domain"]["devices"]["interfaces"][0];
     assert_eq!(interface["masquerade"], json!({}));
@@ -234,13 +234,16 @@ fn migratable_machine() {
     for metadata in [&vm["metadata"], &template["metadata"]] {
         assert_eq!(metadata["labels"][labels::STABLE_ADDRESS], "service");
     }
-    let etcd = render::etcd_disk(&migratable, machine, "prod-cp-1").unwrap();
-    for disk in [render::root_disk(&migratable, machine, "prod-cp-1"), etcd] {
+    let etcd = manifests::etcd_disk(&migratable, machine, "prod-cp-1").unwrap();
+    for disk in [
+        manifests::root_disk(&migratable, machine, "prod-cp-1"),
+        etcd,
+    ] {
         let modes = &disk.body["spec"]["storage"]["accessModes"];
         assert_eq!(*modes, json!(["ReadWriteMany"]));
     }
-    assert_eq!(render::golden(&migratable), render::golden(&plain));
-    let hash = |desired: &Desired| render::template_hash(desired, pool(desired, "general"));
+    assert_eq!(manifests::golden(&migratable), manifests::golden(&plain));
+    let hash = |desired: &Desired| manifests::template_hash(desired, pool(desired, "general"));
     assert_ne!(hash(&migratable), hash(&plain));
 }
 
@@ -249,7 +252,7 @@ fn migration_policy_selects_one_guest() {
     let limited = prod().migratable().with(|spec| {
         spec.maintenance.migration.bandwidth_per_migration = Some("1Gi".to_owned());
     });
-    let policy = render::migration_policy(&desired(&limited.build())).body;
+    let policy = manifests::migration_policy(&desired(&limited.build())).body;
     insta::assert_yaml_snapshot!("migration_policy", policy);
 }
 
@@ -258,8 +261,8 @@ fn migration_policy_selects_one_guest() {
 fn masquerade_service_exposes_kubelet_and_tunnel() {
     let desired = desired(&prod().migratable().build());
     let ports = |name, machine| {
-        let service = render::address_service(&desired, pool(&desired, name), machine).body;
-        let slice = render::address_slice(&desired, pool(&desired, name), machine, None).body;
+        let service = manifests::address_service(&desired, pool(&desired, name), machine).body;
+        let slice = manifests::address_slice(&desired, pool(&desired, name), machine, None).body;
         assert_eq!(service["spec"]["ports"], slice["ports"]);
         let ports = slice["ports"].as_array().unwrap().clone();
         let formatted = ports
@@ -284,14 +287,14 @@ fn clones_user_pvc_directly() {
         });
     });
     let desired = desired(&own.build());
-    assert_eq!(render::golden_name(&desired), "my-image");
-    let disk = render::root_disk(&desired, pool(&desired, "cp"), "prod-cp-1").body;
+    assert_eq!(manifests::golden_name(&desired), "my-image");
+    let disk = manifests::root_disk(&desired, pool(&desired, "cp"), "prod-cp-1").body;
     assert_eq!(disk["spec"]["source"]["pvc"]["name"], "my-image");
 }
 
 #[test]
 fn matching_clusters_share_golden_image() {
-    let golden = |cluster: ClusterBuilder| render::golden_name(&desired(&cluster.build()));
+    let golden = |cluster: ClusterBuilder| manifests::golden_name(&desired(&cluster.build()));
     assert_eq!(
         golden(cluster("a")),
         golden(cluster("b").workers("general", 3))
@@ -313,12 +316,12 @@ fn matching_clusters_share_golden_image() {
 #[case::external(EndpointType::External, "endpoint_external")]
 fn endpoint_service(#[case] type_: EndpointType, #[case] name: &str) {
     let desired = desired(&prod().endpoint(type_).build());
-    insta::assert_yaml_snapshot!(name, render::endpoint_service(&desired).body);
+    insta::assert_yaml_snapshot!(name, manifests::endpoint_service(&desired).body);
 }
 
 #[test]
 fn endpoint_digest_tracks_endpoint_spec() {
-    let digest = |cluster: ClusterBuilder| render::endpoint_digest(&desired(&cluster.build()));
+    let digest = |cluster: ClusterBuilder| manifests::endpoint_digest(&desired(&cluster.build()));
     let annotated = prod().with(|spec| {
         let annotations = &mut spec.control_plane.endpoint.annotations;
         annotations.insert("pool".to_owned(), "public".to_owned());
@@ -331,10 +334,10 @@ fn endpoint_digest_tracks_endpoint_spec() {
 fn address_service_and_slice() {
     let desired = desired(&prod().build());
     let pool = pool(&desired, "cp");
-    let slice = |address| render::address_slice(&desired, pool, "prod-cp-1", address).body;
+    let slice = |address| manifests::address_slice(&desired, pool, "prod-cp-1", address).body;
     insta::assert_yaml_snapshot!(
         "address_service",
-        render::address_service(&desired, pool, "prod-cp-1").body
+        manifests::address_service(&desired, pool, "prod-cp-1").body
     );
     insta::assert_yaml_snapshot!("address_slice", slice(Some("10.77.0.9")));
     assert_eq!(slice(None)["endpoints"], serde_json::json!([]));
@@ -343,14 +346,17 @@ fn address_service_and_slice() {
 #[test]
 fn flannel() {
     let desired = desired(&prod().build());
-    insta::assert_yaml_snapshot!("flannel", render::flannel(&desired, ("192.0.2.10", 6443)));
+    insta::assert_yaml_snapshot!(
+        "flannel",
+        manifests::flannel(&desired, ("192.0.2.10", 6443))
+    );
 }
 
 /// With masquerade, all machines have the same interface address.
 #[test]
 fn masquerade_flannel_announces_node_address() {
     let public_ip = |cluster: ClusterBuilder| {
-        let objects = render::flannel(&desired(&cluster.build()), ("192.0.2.10", 6443));
+        let objects = manifests::flannel(&desired(&cluster.build()), ("192.0.2.10", 6443));
         let containers = &objects.last().unwrap()["spec"]["template"]["spec"]["containers"];
         let variables = containers[0]["env"].as_array().unwrap().clone();
         let own = variables

@@ -52,7 +52,7 @@ fn is_template(case: &Case<'_>) -> bool {
 /// Keeps one case, and those that match. The one depends only on the field, so that a new field
 /// changes no other's.
 fn one_and(cases: &mut Vec<Case<'_>>, matches: fn(&Case<'_>) -> bool) {
-    let hash = |case: &Case<'_>| guestcluster_planner::render::digest(&case.name, 8);
+    let hash = |case: &Case<'_>| guestcluster_planner::model::digest::digest(&case.name, 8);
     let drawn = cases.iter().map(hash).min();
     cases.retain(|case| Some(hash(case)) == drawn || matches(case));
 }

@@ -88,10 +88,10 @@ mod volumes;
 mod waiting_edits;
 mod windows;
 
-use guestcluster_api::GuestCluster;
-use guestcluster_planner::Action;
-use guestcluster_testkit::build::ClusterBuilder;
-use guestcluster_testkit::{ReconcileFault, World, cluster};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::model::action::Action;
+use guestcluster_testkit::build::{ClusterBuilder, cluster};
+use guestcluster_testkit::world::{ReconcileFault, World};
 
 /// In two-second ticks: longer than any scenario takes.
 const MAX_TICKS: u32 = 1000;

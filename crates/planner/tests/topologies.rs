@@ -3,10 +3,12 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use guestcluster_api::spec::Topology;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::observed::Probe;
-use guestcluster_planner::{Action, Desired, plan};
-use guestcluster_testkit::{World, cluster};
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::observed::Probe;
+use guestcluster_planner::plan::plan;
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::World;
 
 /// Returns the role labels planned for an unmarked control-plane Node, and whether it is tainted.
 fn marks(topology: Topology) -> (Vec<String>, bool) {

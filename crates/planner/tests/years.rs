@@ -8,14 +8,13 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use guestcluster_api::ConditionType;
+use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::rollout::RolloutPhase;
 use guestcluster_api::spec::Image;
-use guestcluster_planner::machines::recorded_pools;
-use guestcluster_planner::{Action, Plan};
-use guestcluster_testkit::build::start;
-use guestcluster_testkit::world::Fleet;
-use guestcluster_testkit::{Step, World, cluster};
+use guestcluster_planner::facts::machines::recorded_pools;
+use guestcluster_planner::model::action::{Action, Plan};
+use guestcluster_testkit::build::{cluster, start};
+use guestcluster_testkit::world::{Fleet, Step, World};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{from_value, json};

@@ -9,11 +9,11 @@ use std::time::Duration;
 use crate::error::Class;
 
 /// Delay after the first transient failure, before jitter.
-pub const BASE: Duration = Duration::from_secs(1);
+pub(crate) const BASE: Duration = Duration::from_secs(1);
 /// Maximum delay after transient failures.
-pub const CAP: Duration = Duration::from_secs(5 * 60);
+pub(crate) const CAP: Duration = Duration::from_secs(5 * 60);
 /// Delay after a [`Class::Bug`] error, which only a new release can fix.
-pub const BUG: Duration = Duration::from_secs(10 * 60);
+pub(crate) const BUG: Duration = Duration::from_secs(10 * 60);
 
 /// A source of fractions in `[0, 1)` that spreads retries of many objects over time.
 #[derive(Clone)]

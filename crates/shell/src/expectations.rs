@@ -20,7 +20,7 @@ use crate::clock::Instant;
 use crate::store::{NamespacedName, Store};
 
 /// How long to wait for the cache before reading the object live.
-pub const EXPIRY: Duration = Duration::from_secs(30);
+pub(crate) const EXPIRY: Duration = Duration::from_secs(30);
 
 /// A resource version.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ impl Version {
     }
 
     /// Returns true if this version is known to be `other` or later.
-    pub fn is_at_least(&self, other: &Self) -> bool {
+    pub(crate) fn is_at_least(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Number(this), Self::Number(other)) => this >= other,
             _ => self == other,

@@ -28,7 +28,7 @@ pub struct Heartbeat {
 
 impl Heartbeat {
     /// Records that the loop is alive.
-    pub fn beat(&self) {
+    pub(crate) fn beat(&self) {
         *lock(&self.last) = monotonic();
     }
 

@@ -21,6 +21,3 @@ pub mod server;
 pub mod shutdown;
 pub mod store;
 pub mod telemetry;
-
-pub use error::{Class, Classify};
-pub use store::NamespacedName;

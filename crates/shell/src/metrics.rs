@@ -161,7 +161,7 @@ impl Default for ReconcileMetrics {
 
 impl ReconcileMetrics {
     /// Records a reconcile, with its error class if it failed.
-    pub fn reconciled(&self, took: Duration, failure: Option<Class>) {
+    pub(crate) fn reconciled(&self, took: Duration, failure: Option<Class>) {
         self.reconcile.observe(took.as_secs_f64());
         if let Some(class) = failure {
             self.failures

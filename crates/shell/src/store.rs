@@ -120,11 +120,6 @@ impl<K> Store<K> {
         self.read().unreadable(value)
     }
 
-    /// Returns the total number of objects that failed to deserialize.
-    pub fn unreadable_len(&self) -> usize {
-        self.read().unreadable_len()
-    }
-
     /// Folds over all objects in name order. Holds the lock, so `step` must be quick and must not
     /// use the store.
     pub fn fold<T>(&self, initial: T, mut step: impl FnMut(T, &Arc<K>) -> T) -> T {
@@ -227,7 +222,7 @@ impl<K: Send + Sync> Readiness for Store<K> {
 }
 
 /// Drops `managedFields` (about half of the metadata) and kubectl's last-applied annotation.
-pub fn slim_meta<K: Resource>(object: &mut K) {
+pub(crate) fn slim_meta<K: Resource>(object: &mut K) {
     object.meta_mut().managed_fields = None;
     if object.meta().annotations.is_some() {
         let annotations = object.annotations_mut();

@@ -1,10 +1,12 @@
 //! Builders for GuestClusters and infrastructure clusters.
 
+use guestcluster_api::labels;
 use guestcluster_api::spec::{
-    AccessMode, Binding, Cni, ControlPlane, Deletion, DiskPolicy, EndpointType, Image, WorkerPool,
+    AccessMode, Binding, Cni, ControlPlane, Deletion, DiskPolicy, EndpointType, GuestCluster,
+    GuestClusterSpec, Image, WorkerPool,
 };
-use guestcluster_api::{GuestCluster, GuestClusterSpec, labels};
-use guestcluster_planner::observed::{Host, Infra, Quantity};
+use guestcluster_capacity::{Host, Quantity};
+use guestcluster_planner::model::observed::Infra;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
@@ -178,7 +180,7 @@ fn host(number: u32) -> Host {
 }
 
 /// Cordons a machine's host and marks its VMI, as `kubectl drain` does.
-pub fn evict(observed: &mut guestcluster_planner::Observed, machine: &str) {
+pub fn evict(observed: &mut guestcluster_planner::model::observed::Observed, machine: &str) {
     if let Some(vmi) = observed.instances.get_mut(machine) {
         vmi.evicted_from.clone_from(&vmi.host);
         for host in &mut observed.infra.hosts {

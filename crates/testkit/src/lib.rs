@@ -11,9 +11,6 @@ mod rng;
 pub mod schema;
 pub mod world;
 
-pub use build::{cluster, guest_infra};
-pub use world::{Fault, Feature, ReconcileFault, RestoreKind, Step, Transition, World};
-
 /// With glibc, the simulator spends a quarter of its time allocating.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -13,14 +13,14 @@ mod operation;
 
 use std::collections::BTreeSet;
 
-use guestcluster_api::ConditionType;
+use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::spec::{CapacityPolicy, Volumes};
-use guestcluster_planner::{Action, Plan};
+use guestcluster_planner::model::action::{Action, Plan};
 use k8s_openapi::jiff::SignedDuration;
 
-use crate::world::ELASTIC_POOL;
-use crate::{ReconcileFault, Step, World, cluster};
+use crate::build::cluster;
+use crate::world::{ELASTIC_POOL, ReconcileFault, Step, World};
 
 pub use operation::{Operation, covering};
 

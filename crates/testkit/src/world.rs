@@ -49,11 +49,14 @@ mod volumes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::host_maintenance::CapacityPolicy;
-use guestcluster_api::{ConditionType, GuestCluster, GuestClusterStatus};
-use guestcluster_planner::desired::DefaultImages;
-use guestcluster_planner::networks::Networks;
-use guestcluster_planner::observed::{Infra, Observed, VolumeAffinity};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_placement::VolumeAffinity;
+use guestcluster_planner::model::default_images::DefaultImages;
+use guestcluster_planner::model::networks::Networks;
+use guestcluster_planner::model::observed::{Infra, Observed};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::build::{guest_infra, start};
@@ -64,13 +67,14 @@ use objects::Objects;
 
 pub use contents::Contents;
 pub use controllers::Feature;
-pub use edits::{ELASTIC_POOL, RestoreKind};
+pub(crate) use edits::ELASTIC_POOL;
+pub use edits::RestoreKind;
 pub use fleet::Fleet;
 pub use step::{ReconcileFault, Step};
 pub use transitions::Transition;
 
 /// How far a tick moves the clock.
-pub const TICK: SignedDuration = SignedDuration::from_secs(2);
+pub(crate) const TICK: SignedDuration = SignedDuration::from_secs(2);
 
 /// An environment fault that lasts until it is cleared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -143,8 +147,8 @@ pub struct World {
     kubelets: kubelets::Kubelets,
     restores: restore::Restores,
     bakes: baking::Bakes,
-    class: Option<Arc<guestcluster_api::GuestClusterClass>>,
-    fleet_rollout: Option<Arc<guestcluster_api::GuestClusterRollout>>,
+    class: Option<Arc<guestcluster_api::class::GuestClusterClass>>,
+    fleet_rollout: Option<Arc<guestcluster_api::rollout::GuestClusterRollout>>,
     commands: commands::Commands,
     revocations: revocation::Revocations,
     /// The deleted GuestCluster, until another one has taken its guest back.

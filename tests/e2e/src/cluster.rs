@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use guestcluster_api::{GuestCluster, labels, names};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::{labels, names};
 use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
 use guestcluster_infra::faults::Target;
 use k8s_openapi::api::core::v1::{Node, Pod, Secret};

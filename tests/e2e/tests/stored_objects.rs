@@ -7,12 +7,14 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use guestcluster_api::{GuestCluster, GuestClusterClass};
+use guestcluster_api::class::GuestClusterClass;
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_e2e::cluster::READY_TIMEOUT;
 use guestcluster_e2e::wait::until;
 use guestcluster_envtest::{Server, tools};
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::{Desired, class, render};
+use guestcluster_planner::fleet::class;
+use guestcluster_planner::manifests;
+use guestcluster_planner::model::desired::{Desired, Settings};
 use serde_json::{Value, from_value};
 
 const FIXTURES: &str = "../../crates/planner/tests/compat";
@@ -102,7 +104,7 @@ fn admit_specs(server: &Server, directory: &str, class: &GuestClusterClass) {
         }
         let desired = Desired::parse(&admitted, &Settings::default()).unwrap();
         for pool in &desired.pools {
-            let hash = render::template_hash(&desired, pool);
+            let hash = manifests::template_hash(&desired, pool);
             assert_eq!(
                 released["templates"][&pool.name], hash,
                 "{name}/{}",

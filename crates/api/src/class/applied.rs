@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::Quota;
-use crate::{GuestCluster, GuestClusterSpec};
+use crate::spec::{GuestCluster, GuestClusterSpec};
 
 /// Maximum size of a class revision, and of an effective spec. Both must fit in the GuestCluster.
 pub const MAX_RECORD_BYTES: usize = 256 * 1024;

@@ -14,7 +14,7 @@ macro_rules! unmerged {
         /// Fields that are not merged with a class: they select from it, or belong to the tenant alone.
         pub const UNMERGED_FIELDS: [&str; 9] = [$($name,)+];
 
-        impl crate::GuestClusterSpec {
+        impl crate::spec::GuestClusterSpec {
             /// Copies the fields that take effect even while the rest of a spec is rejected.
             #[must_use]
             pub fn with_operations_of(mut self, other: &Self) -> Self {

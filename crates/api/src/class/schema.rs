@@ -5,7 +5,7 @@ use schemars::{Schema, SchemaGenerator, json_schema};
 use serde_json::{Value, json};
 
 use super::fields::{AMOUNT, UNMERGED_FIELDS};
-use crate::GuestCluster;
+use crate::spec::GuestCluster;
 
 const RULES: &str = "x-kubernetes-validations";
 

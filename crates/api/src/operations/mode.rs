@@ -1,8 +1,9 @@
 //! Derives a guest's mode.
 
-use crate::conditions::documented;
+use crate::conditions::{ConditionType, Reason, documented};
 use crate::restore::{Edit, RestorePhase, RestoreRequest};
-use crate::{ConditionType, GuestCluster, GuestClusterStatus, Reason};
+use crate::spec::GuestCluster;
+use crate::status::GuestClusterStatus;
 
 documented! {
     /// The state of a guest that decides what the operator may do to it.

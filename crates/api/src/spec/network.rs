@@ -68,7 +68,7 @@ pub struct GuestNetwork {
 
 impl GuestNetwork {
     /// Not VXLAN's 8472, which flannel or Cilium in the infrastructure cluster may use.
-    pub const DEFAULT_OVERLAY_PORT: u16 = 8572;
+    pub(crate) const DEFAULT_OVERLAY_PORT: u16 = 8572;
 
     /// Returns the UDP port of the pod network.
     pub fn overlay_port(&self) -> u16 {

@@ -6,8 +6,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::GuestClusterSpec;
 use crate::class::MAX_RECORD_BYTES;
+use crate::spec::GuestClusterSpec;
 
 /// The spec that a guest runs, and what waits to change it.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]

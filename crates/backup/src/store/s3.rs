@@ -48,7 +48,7 @@ impl S3Options {
     /// The Secret's key for [`Self::session_token`].
     pub const SESSION_TOKEN_KEY: &str = "sessionToken";
     /// The Secret's key for [`Self::proxy`].
-    pub const PROXY_KEY: &str = "proxy";
+    pub(crate) const PROXY_KEY: &str = "proxy";
 }
 
 pub(super) struct S3 {

@@ -1,6 +1,6 @@
 //! A backup of a throwaway guest in format version 1. Never regenerate it.
 
-use guestcluster_api::GuestCluster;
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_backup::{archive, rehearsal};
 use guestcluster_infra::servers::EtcdServer;
 

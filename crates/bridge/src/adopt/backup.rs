@@ -10,7 +10,7 @@ use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use guestcluster_api::labels::{self, secret_purpose};
-use guestcluster_planner::observed::Probe;
+use guestcluster_planner::model::observed::Probe;
 use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 
@@ -65,7 +65,7 @@ impl Backup {
     }
 
     /// Restores the snapshot from which the backup was taken.
-    pub fn to_observed(&self) -> Observed {
+    pub(crate) fn to_observed(&self) -> Observed {
         let of_kind = |kind: Kind| {
             let objects = self.objects.iter();
             let objects = objects.filter(|object| object["kind"] == kind.as_str());

@@ -16,7 +16,7 @@ use crate::capi;
 use crate::serve::user_data::scrubbed;
 
 /// Value of the pause annotation that distinguishes our pauses from others.
-pub const PAUSED_BY_ADOPTION: &str = "kubectl-guestcluster-adopt";
+pub(crate) const PAUSED_BY_ADOPTION: &str = "kubectl-guestcluster-adopt";
 const USER_DATA_KEY: &str = "userdata";
 /// Finalizers of the Kubernetes garbage collector.
 const GC_FINALIZERS: [&str; 2] = ["orphan", "foregroundDeletion"];

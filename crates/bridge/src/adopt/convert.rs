@@ -1,10 +1,11 @@
 //! Converts a Cluster to a GuestCluster.
 
+use guestcluster_api::labels;
 use guestcluster_api::names::secrets;
-use guestcluster_api::spec::{Endpoint, EndpointType, GuestNetwork};
-use guestcluster_api::{GuestCluster, GuestClusterSpec, labels};
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::Settings;
+use guestcluster_api::spec::{
+    Endpoint, EndpointType, GuestCluster, GuestClusterSpec, GuestNetwork,
+};
+use guestcluster_planner::model::desired::{Desired, Settings};
 use serde_json::Value;
 
 use super::observed::{Kind, Observed};

@@ -1,7 +1,7 @@
 //! Evaluates a Cluster for adoption: inventory, preflight and plan.
 
-use guestcluster_api::GuestCluster;
-use guestcluster_planner::observed::Probe;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::model::observed::Probe;
 
 use super::convert::convert;
 use super::inventory::{Member, inventory};

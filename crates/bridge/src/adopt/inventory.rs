@@ -3,7 +3,7 @@
 //! Objects are matched by reference. Equal names are checked later, never assumed.
 
 use guestcluster_api::labels::Role;
-use guestcluster_planner::observed::Probe;
+use guestcluster_planner::model::observed::Probe;
 use serde::Serialize;
 use serde_json::Value;
 

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use guestcluster_api::labels;
-use guestcluster_planner::observed::Probe;
+use guestcluster_planner::model::observed::Probe;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Value, json};
 
@@ -279,13 +279,13 @@ impl Observed {
     pub fn own(&self, kind: Kind) -> impl Iterator<Item = &Value> {
         self.all(kind).iter().filter(|object| {
             let from_spec = object["spec"]["clusterName"].as_str();
-            let from_label = label(object, capi::CLUSTER_NAME);
+            let from_label = label(object, labels::CAPI_CLUSTER);
             from_spec.or(from_label) == Some(&*self.name)
         })
     }
 
     /// Resolves the reference in the Cluster's `spec.<field>`.
-    pub fn referred(&self, field: &str, kind: Kind) -> Option<&Value> {
+    pub(crate) fn referred(&self, field: &str, kind: Kind) -> Option<&Value> {
         let reference = &self.cluster()?["spec"][field];
         let name = reference["name"].as_str()?;
         (reference["kind"] == kind.as_str()).then(|| self.named(kind, name))?

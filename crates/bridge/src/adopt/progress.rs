@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::{GuestCluster, labels};
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::Settings;
+use guestcluster_api::labels;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::model::desired::{Desired, Settings};
 use serde::Serialize;
 use serde_json::{Value, json};
 

@@ -1,7 +1,6 @@
 //! Builds the KubeadmControlPlane.
 
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::Pool;
+use guestcluster_planner::model::desired::{Desired, Pool};
 use serde_json::{Value, json};
 
 use super::metadata::metadata;

@@ -1,8 +1,9 @@
 //! Keeps the guest's credentials valid in the exported cluster.
 
-use guestcluster_api::{GuestCluster, names};
-use guestcluster_planner::Desired;
-use guestcluster_planner::credentials::ADMIN_BINDING;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::{labels, names};
+use guestcluster_planner::features::credentials::ADMIN_BINDING;
+use guestcluster_planner::model::desired::Desired;
 use k8s_openapi::api::core::v1::Secret;
 use serde_json::{Value, json};
 
@@ -38,7 +39,7 @@ pub(super) fn ca_secrets(desired: &Desired, stored: &[Secret]) -> Result<Vec<Sec
         };
         copy.metadata.name = Some(name);
         copy.metadata.namespace = Some(desired.identity.namespace.clone());
-        copy.metadata.labels = Some([(capi::CLUSTER_NAME.to_owned(), cluster.clone())].into());
+        copy.metadata.labels = Some([(labels::CAPI_CLUSTER.to_owned(), cluster.clone())].into());
         Ok(copy)
     });
     copies.collect()

@@ -1,8 +1,8 @@
 //! Builds MachineHealthChecks that mirror the operator's remediation.
 
+use guestcluster_api::labels;
 use guestcluster_api::labels::Role;
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::{Pool, Settings};
+use guestcluster_planner::model::desired::{Desired, Pool, Settings};
 use serde_json::{Value, json};
 
 use super::metadata::{metadata, pool_name};
@@ -25,7 +25,7 @@ pub(super) fn check(desired: &Desired, pool: &Pool, version: ApiVersion) -> Valu
     let cluster = &desired.identity.name;
     let selector = match pool.role {
         Role::ControlPlane => {
-            json!({ capi::CLUSTER_NAME: cluster, capi::CONTROL_PLANE_MACHINE: "" })
+            json!({ labels::CAPI_CLUSTER: cluster, capi::CONTROL_PLANE_MACHINE: "" })
         }
         Role::Worker => json!(workers::selector(desired, pool)),
     };

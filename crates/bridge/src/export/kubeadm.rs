@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use guestcluster_api::spec::Topology;
 use guestcluster_bootstrap::{ApiServerOptions, ENCRYPTION_ALGORITHM, PATCHES};
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::Pool;
+use guestcluster_planner::model::desired::{Desired, Pool};
 use serde_json::{Map, Value, json};
 
 use super::ApiVersion;

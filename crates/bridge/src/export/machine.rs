@@ -1,8 +1,8 @@
 //! Builds a KubevirtMachineTemplate from the planner's VM.
 
 use guestcluster_api::labels::{self, Role};
-use guestcluster_planner::desired::Pool;
-use guestcluster_planner::{Desired, render};
+use guestcluster_planner::manifests;
+use guestcluster_planner::model::desired::{Desired, Pool};
 use serde_json::{Value, json};
 
 use super::metadata::{metadata, template_name};
@@ -25,7 +25,7 @@ pub(super) fn template(desired: &Desired, pool: &Pool, tenant: Option<&str>) -> 
     if !pool.machine.annotations.is_empty() {
         meta["annotations"] = json!(pool.machine.annotations);
     }
-    let vm = render::virtual_machine(desired, pool, PLACEHOLDER_NAME, None).body;
+    let vm = manifests::virtual_machine(desired, pool, PLACEHOLDER_NAME, None).body;
     let spec = json!({ "template": { "spec": {
         // CAPK's `ssh` check needs an SSH server in the image, and the control plane's readiness
         // probe is more informative.
@@ -89,8 +89,8 @@ fn vmi_spec(desired: &Desired, pool: &Pool, rendered: &Value) -> Value {
 /// Returns the labels that select a pool's Pods.
 fn selector(desired: &Desired, pool: &Pool) -> Value {
     let mut selector = json!({
-        capi::CLUSTER_NAME: desired.identity.name,
-        capi::ROLE: pool.role.as_str(),
+        labels::CAPI_CLUSTER: desired.identity.name,
+        labels::CAPI_ROLE: pool.role.as_str(),
     });
     if pool.role == Role::Worker {
         selector[labels::POOL] = json!(pool.name);
@@ -101,7 +101,7 @@ fn selector(desired: &Desired, pool: &Pool) -> Value {
 /// Builds dataVolumeTemplates, the only way CAPK creates disks.
 fn disks(desired: &Desired, pool: &Pool, volumes: &Value) -> Vec<Value> {
     let volumes = volumes.as_array().into_iter().flatten();
-    let disks = render::machine_disks(desired, pool, PLACEHOLDER_NAME);
+    let disks = manifests::machine_disks(desired, pool, PLACEHOLDER_NAME);
     let templates = volumes.filter_map(|volume| {
         let disk = disks
             .iter()
@@ -118,7 +118,7 @@ fn disks(desired: &Desired, pool: &Pool, volumes: &Value) -> Vec<Value> {
 
 /// A DataVolume spec that reads the image directly. CAPK v0.11 has no checksum field.
 fn image(desired: &Desired, pool: &Pool) -> Value {
-    let mut spec = render::golden_for(desired, pool).body["spec"].take();
+    let mut spec = manifests::golden_for(desired, pool).body["spec"].take();
     if let Some(Value::Object(http)) = spec.pointer_mut("/source/http") {
         http.remove("checksum");
     }

@@ -1,15 +1,15 @@
 //! The names and metadata of exported objects.
 
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::Pool;
+use guestcluster_api::labels;
+use guestcluster_planner::model::desired::{Desired, Pool};
 use serde_json::{Value, json};
 
-use crate::{capi, spec_diff};
+use crate::spec_diff;
 
 pub(super) fn metadata(desired: &Desired, name: &str) -> Value {
     let mut metadata = json!({
         "name": name,
-        "labels": { capi::CLUSTER_NAME: desired.identity.name },
+        "labels": { labels::CAPI_CLUSTER: desired.identity.name },
     });
     if !desired.identity.namespace.is_empty() {
         metadata["namespace"] = json!(desired.identity.namespace);

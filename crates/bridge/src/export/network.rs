@@ -1,7 +1,7 @@
 //! Builds the Cluster and KubevirtCluster, which hold the CIDRs and the endpoint.
 
 use guestcluster_api::spec::EndpointType;
-use guestcluster_planner::Desired;
+use guestcluster_planner::model::desired::Desired;
 use serde_json::{Value, json};
 
 use super::metadata::metadata;

@@ -8,8 +8,8 @@ use guestcluster_bootstrap::{
     NodeFile, Options, PATCHES, PROXY_ENV, PlainFile, SSH_USER, Size, converged_files,
     kernel_files, patch_paths,
 };
-use guestcluster_planner::desired::Pool;
-use guestcluster_planner::{Desired, render};
+use guestcluster_planner::manifests;
+use guestcluster_planner::model::desired::{Desired, Pool};
 use serde_json::{Value, json};
 
 use super::metadata::pool_name;
@@ -73,7 +73,7 @@ pub(super) struct Node {
 impl Node {
     pub(super) fn new(desired: &Desired, pool: &Pool) -> Self {
         let mut options =
-            render::bootstrap_options(desired, pool, desired.endpoint().host.as_deref());
+            manifests::bootstrap_options(desired, pool, desired.endpoint().host.as_deref());
         let is_converged =
             desired.topology == Topology::Converged && pool.role == Role::ControlPlane;
         let converged = is_converged.then(|| pool.size());
@@ -113,7 +113,7 @@ impl Node {
             );
         }
         for file in &own_files {
-            let target = render::node_file(file, Vec::new());
+            let target = manifests::node_file(file, Vec::new());
             if let Some(source) = &file.secret_key_ref {
                 node.add_from_secret(&target, source, "a copy from the guest's Secret");
             } else if let Some(source) = &file.config_map_key_ref {

@@ -5,9 +5,8 @@ mod reasons;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use guestcluster_api::GuestClusterSpec;
-use guestcluster_api::spec::{Binding, EndpointType, Profile, Topology};
-use guestcluster_planner::Desired;
+use guestcluster_api::spec::{Binding, EndpointType, GuestClusterSpec, Profile, Topology};
+use guestcluster_planner::model::desired::Desired;
 use serde_json::{Value, json};
 
 use super::ApiVersion;

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use guestcluster_api::labels;
 use guestcluster_api::spec::Rollout;
 use guestcluster_bootstrap::is_kubelet_label;
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::Pool;
+use guestcluster_planner::model::desired::{Desired, Pool};
 use serde_json::{Value, json};
 
 use super::metadata::{metadata, pool_name, template_name};
@@ -74,7 +73,7 @@ pub(super) fn deployment(
 /// Returns the labels that select a pool's Machines.
 pub(super) fn selector(desired: &Desired, pool: &Pool) -> BTreeMap<String, String> {
     let pairs = [
-        (capi::CLUSTER_NAME, &desired.identity.name),
+        (labels::CAPI_CLUSTER, &desired.identity.name),
         (labels::POOL, &pool.name),
     ];
     pairs

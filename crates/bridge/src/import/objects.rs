@@ -31,7 +31,7 @@ pub enum ImportError {
 pub(super) struct Objects<'a>(pub &'a [Value]);
 
 impl<'a> Objects<'a> {
-    pub fn of_kind(&self, kind: &str) -> impl Iterator<Item = &'a Value> {
+    pub(crate) fn of_kind(&self, kind: &str) -> impl Iterator<Item = &'a Value> {
         self.0.iter().filter(move |object| object["kind"] == kind)
     }
 

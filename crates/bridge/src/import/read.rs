@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use guestcluster_api::labels::Role;
 use guestcluster_api::spec::{
-    Addons, Cni, ControlPlane, Endpoint, EndpointType, GuestNetwork, Profile, Topology,
+    Addons, Cni, ControlPlane, Endpoint, EndpointType, GuestCluster, GuestClusterSpec,
+    GuestNetwork, Profile, Topology,
 };
-use guestcluster_api::{GuestCluster, GuestClusterSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::Value;
 

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use guestcluster_api::GuestCluster;
 use guestcluster_api::labels::Role;
+use guestcluster_api::spec::GuestCluster;
 use serde_json::Value;
 
 use super::normalize::{Note, normalize};

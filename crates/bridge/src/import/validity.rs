@@ -1,9 +1,7 @@
 //! Checks whether a GuestCluster accepts an imported value.
 
-use guestcluster_api::spec::ControlPlane;
-use guestcluster_api::{GuestCluster, GuestClusterSpec};
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::Settings;
+use guestcluster_api::spec::{ControlPlane, GuestCluster, GuestClusterSpec};
+use guestcluster_planner::model::desired::{Desired, Settings};
 
 /// Whether the operator accepts a setting. One that it reserves is skipped and reported as unread.
 pub(super) fn is_valid(set: impl FnOnce(&mut ControlPlane)) -> bool {

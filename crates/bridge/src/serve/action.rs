@@ -6,12 +6,11 @@ use std::net::IpAddr;
 use guestcluster_foreign::capk::{
     Endpoint, KubevirtClusterStatus, KubevirtMachineStatus, SecretReference,
 };
-use guestcluster_planner::observed::GuestPod;
+use guestcluster_planner::model::observed::GuestPod;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
-pub use super::observed::Target;
-use super::observed::{ExtraKind, Refusal};
+use super::observed::{ExtraKind, Refusal, Target};
 
 /// Delay before a rejected write is retried.
 pub const RETRY_BACKOFF: SignedDuration = SignedDuration::from_secs(30);

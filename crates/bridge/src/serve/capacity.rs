@@ -13,7 +13,7 @@ pub fn of_machine(spec: &Value) -> BTreeMap<String, String> {
 
 /// Returns `cpu` and `memory` for a domain. The CPU topology (missing factors count as 1) and guest
 /// memory take precedence over requests, and requests over limits.
-pub fn of_domain(domain: &Value) -> BTreeMap<String, String> {
+pub(crate) fn of_domain(domain: &Value) -> BTreeMap<String, String> {
     let field = |path: &str| domain.pointer(path).and_then(text);
     let cpu = vcpus(&domain["cpu"])
         .or_else(|| field("/resources/requests/cpu"))

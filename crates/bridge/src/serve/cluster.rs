@@ -9,11 +9,12 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
-use super::action::{Action, Owner, Plan, RETRY_BACKOFF, Target};
+use super::action::{Action, Owner, Plan, RETRY_BACKOFF};
 use super::condition::{Conditions, Severity, Verdict};
 use super::observed::{Infra, Observed, Schema};
 use super::{condition, endpoint, extras};
 use crate::capi;
+use crate::serve::observed::Target;
 
 /// Condition type for the endpoint, regardless of Service type.
 const ENDPOINT: &str = "LoadBalancerAvailable";
@@ -116,7 +117,7 @@ fn pause(observed: &Observed, infra: &KubevirtCluster, now: Timestamp, plan: &mu
 pub(super) fn own_service(observed: &Observed) -> Option<&SlimService> {
     observed.service.as_ref().filter(|service| {
         let namespace = service.labels().get(labels::NAMESPACE);
-        let name = service.labels().get(capi::CLUSTER_NAME);
+        let name = service.labels().get(labels::CAPI_CLUSTER);
         name == Some(&observed.name)
             && namespace.map_or(observed.namesake.is_none(), |named| {
                 *named == observed.namespace

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use guestcluster_api::labels::{self, Role};
 use guestcluster_foreign::capk::{Endpoint, KubevirtCluster};
 use guestcluster_foreign::core::SlimService;
-use guestcluster_planner::render::{RENDER, digest};
-use guestcluster_planner::site::request_early_address;
+use guestcluster_planner::model::digest::{RENDER, digest};
+use guestcluster_planner::model::site::load_balancing::request_early_address;
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
@@ -262,7 +262,7 @@ fn is_ip(host: &str) -> bool {
 fn service(observed: &Observed, infra: &KubevirtCluster) -> Value {
     let template = &infra.spec.control_plane_service_template.metadata;
     let mut all_labels = template.labels.clone().unwrap_or_default();
-    all_labels.insert(capi::CLUSTER_NAME.to_owned(), observed.name.clone());
+    all_labels.insert(labels::CAPI_CLUSTER.to_owned(), observed.name.clone());
     all_labels.insert(labels::NAMESPACE.to_owned(), observed.namespace.clone());
     // Shows that a key was removed from the template, which comparing the remaining ones cannot.
     let keys = [&template.labels, &template.annotations]

@@ -12,16 +12,17 @@ mod queue;
 
 use guestcluster_foreign::capk::KubevirtMachineStatus;
 use guestcluster_foreign::kubevirt::VirtualMachineInstance;
-use guestcluster_planner::disruption::{DrainStep, drain_step};
-use guestcluster_planner::maintenance::EvictionStatus;
-use guestcluster_planner::observed::Probe;
+use guestcluster_planner::fleet::maintenance::EvictionStatus;
+use guestcluster_planner::model::disruption::{DrainStep, drain_step};
+use guestcluster_planner::model::observed::Probe;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::action::{Action, Plan, Target};
+use super::action::{Action, Plan};
 use super::condition::{Severity, Verdict, find};
 use super::host_capacity::{self, HostCapacity};
 use super::observed::{Machine, Observed};
 use super::quorum;
+use crate::serve::observed::Target;
 use EvictionState::{Blocked, InProgress, NeedsReplacement, Queued, Uncordoning};
 pub(super) use checks::{HOST_LEFT, is_eviction_reported, needs_eviction, restart_blocker};
 use checks::{JOIN_TIMEOUT, has_joined, live_migrates, within_join_timeout};

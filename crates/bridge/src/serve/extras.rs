@@ -1,12 +1,13 @@
 //! Deletes extra resources: objects labelled to be deleted with a Cluster, such as those of
 //! KubeVirt's cloud provider.
 
-use guestcluster_planner::observed::Probe;
+use guestcluster_planner::model::observed::Probe;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::action::{Action, Plan, Target};
+use super::action::{Action, Plan};
 use super::condition::{Severity, Verdict};
 use super::observed::{ExtraKind, Observed};
+use crate::serve::observed::Target;
 
 const RETRY_INTERVAL: SignedDuration = SignedDuration::from_secs(5);
 

@@ -1,8 +1,8 @@
 //! Checks whether a machine on a draining host fits on another host.
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
-use guestcluster_planner::disruption::may_evict_without_host;
-use guestcluster_planner::n_plus_one::{Feasibility, same_namespace};
+use guestcluster_planner::model::disruption::may_evict_without_host;
+use guestcluster_planner::model::n_plus_one::{Feasibility, same_namespace};
 
 use super::observed::{Machine, Observed};
 use super::quorum;

@@ -6,7 +6,7 @@ use guestcluster_foreign::kubevirt::VirtualMachine;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
-use super::action::{Action, Owner, Plan, Target};
+use super::action::{Action, Owner, Plan};
 use super::condition::{Severity, Verdict};
 use super::observed::{Infra, Machine, Observed, Schema, infra_secret};
 use super::readiness::is_started;
@@ -14,6 +14,7 @@ use super::secret::{self, bootstrap};
 use super::status::{Report, set_status};
 use super::{condition, diagnosis, eviction, paused_vm, virtual_machine};
 use crate::capi;
+use crate::serve::observed::Target;
 
 /// The name is used as a label value.
 const MAX_NAME: usize = 63;

@@ -12,9 +12,10 @@ use guestcluster_foreign::core::{LauncherPod, SlimService};
 use guestcluster_foreign::kubevirt::{
     VirtualMachine, VirtualMachineInstance, VirtualMachineInstanceStatus,
 };
-use guestcluster_planner::n_plus_one::Feasibility;
-use guestcluster_planner::observed::{GuestNode, GuestPod, Probe};
-use guestcluster_planner::site::{Eviction, LoadBalancing};
+use guestcluster_planner::model::n_plus_one::Feasibility;
+use guestcluster_planner::model::observed::{GuestNode, GuestPod, Probe};
+use guestcluster_planner::model::site::eviction::Eviction;
+use guestcluster_planner::model::site::load_balancing::LoadBalancing;
 use kube::{Resource, ResourceExt};
 
 use super::user_data::Content;

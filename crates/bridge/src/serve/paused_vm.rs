@@ -1,6 +1,6 @@
 //! Reports a VM that KubeVirt has paused, and keeps MachineHealthChecks from replacing it with its disks.
 
-use guestcluster_planner::observed::Pause;
+use guestcluster_planner::model::observed::Pause;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use guestcluster_planner::disruption::has_quorum;
+use guestcluster_planner::model::disruption::has_quorum;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::diagnosis;

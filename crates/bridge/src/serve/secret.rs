@@ -6,12 +6,13 @@
 use guestcluster_foreign::kubevirt::VirtualMachineInstance;
 use k8s_openapi::jiff::Timestamp;
 
-use super::action::{Action, Plan, Target};
+use super::action::{Action, Plan};
 use super::address;
 use super::condition::{Severity, Verdict};
 use super::join::{Join, join_on_machine, recorded_join};
 use super::observed::{Machine, Observed, UserData};
 use crate::capi;
+use crate::serve::observed::Target;
 
 /// Name of the machine's bootstrap Secret.
 pub(super) fn bootstrap(machine: &Machine) -> Option<&str> {

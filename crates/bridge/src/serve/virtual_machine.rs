@@ -20,19 +20,19 @@ const PREFERRED_TERMS: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 const HOSTNAME_KEY: &str = "kubernetes.io/hostname";
 
 /// Annotation on the VM template: `Guaranteed` reserves all memory and dedicated CPUs.
-pub const RESOURCE_POLICY: &str = "guestcluster.dev/resource-policy";
+pub(crate) const RESOURCE_POLICY: &str = "guestcluster.dev/resource-policy";
 /// Value of [`RESOURCE_POLICY`].
-pub const GUARANTEED: &str = "Guaranteed";
+pub(crate) const GUARANTEED: &str = "Guaranteed";
 /// Annotation on the VM template: `Preferred` lets control-plane machines share a host.
-pub const ANTI_AFFINITY: &str = "guestcluster.dev/control-plane-anti-affinity";
+pub(crate) const ANTI_AFFINITY: &str = "guestcluster.dev/control-plane-anti-affinity";
 /// Value of [`ANTI_AFFINITY`].
-pub const PREFERRED: &str = "Preferred";
+pub(crate) const PREFERRED: &str = "Preferred";
 
 /// Returns the labels that select a Cluster's machines of one role.
-pub fn role_selector(observed: &Observed, role: Role) -> BTreeMap<String, String> {
+pub(crate) fn role_selector(observed: &Observed, role: Role) -> BTreeMap<String, String> {
     [
-        (capi::ROLE, role.as_str()),
-        (capi::CLUSTER_NAME, observed.name.as_str()),
+        (labels::CAPI_ROLE, role.as_str()),
+        (labels::CAPI_CLUSTER, observed.name.as_str()),
         (capi::MACHINE_NAMESPACE, observed.namespace.as_str()),
     ]
     .map(|(key, value)| (key.to_owned(), value.to_owned()))

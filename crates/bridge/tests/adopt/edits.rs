@@ -1,7 +1,8 @@
 //! Edits to a healthy Cluster that trigger each preflight finding.
 
-use guestcluster_bridge::adopt::{Kind, Observed, Reason, Secret};
-use guestcluster_planner::observed::Probe;
+use guestcluster_bridge::adopt::observed::{Kind, Observed, Secret};
+use guestcluster_bridge::adopt::preflight::Reason;
+use guestcluster_planner::model::observed::Probe;
 use serde_json::{Value, json};
 
 use crate::adopt::fixture::{all, first, guest_mut};

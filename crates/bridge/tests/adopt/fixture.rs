@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_bridge::adopt::observed::{EtcdPod, GuestNode};
-use guestcluster_bridge::adopt::{Guest, Kind, Observed};
-use guestcluster_planner::observed::Probe;
+use guestcluster_bridge::adopt::observed::{EtcdPod, Guest, GuestNode, Kind, Observed};
+use guestcluster_planner::model::observed::Probe;
 use serde_json::{Value, json};
 
 /// Version of the guest.
@@ -308,7 +307,7 @@ fn machine(index: usize) -> Vec<Value> {
     vec![capi_machine, config, capk_machine, vm, vmi, pod]
 }
 
-fn secrets() -> Vec<guestcluster_bridge::adopt::Secret> {
+fn secrets() -> Vec<guestcluster_bridge::adopt::observed::Secret> {
     let mut all = Vec::new();
     for name in ["ca", "etcd", "proxy", "sa"] {
         all.push(json!({

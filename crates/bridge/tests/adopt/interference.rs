@@ -1,7 +1,10 @@
 //! Concurrent changes during an adoption or undo.
 
-use guestcluster_bridge::adopt::{Goal, Kind, Observed, Phase, Reason, adopt, current_phase, next};
-use guestcluster_planner::observed::Probe;
+use guestcluster_bridge::adopt::observed::{Kind, Observed};
+use guestcluster_bridge::adopt::plan::Goal;
+use guestcluster_bridge::adopt::preflight::Reason;
+use guestcluster_bridge::adopt::{Phase, adopt, current_phase, next};
+use guestcluster_planner::model::observed::Probe;
 use serde_json::{Value, json};
 
 use crate::adopt::fixture::{all, first, healthy_cluster};

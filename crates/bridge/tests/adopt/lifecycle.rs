@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_bridge::adopt::{
-    Change, Goal, Kind, Next, Object, Observed, Phase, Write, adopt, current_phase, next,
-};
-use guestcluster_planner::observed::Probe;
+use guestcluster_bridge::adopt::observed::{Kind, Object, Observed};
+use guestcluster_bridge::adopt::plan::Goal;
+use guestcluster_bridge::adopt::{Change, Next, Phase, Write, adopt, current_phase, next};
+use guestcluster_planner::model::observed::Probe;
 use serde_json::{Value, json};
 
 use crate::adopt::fixture::{all, first, healthy_cluster};

@@ -1,9 +1,9 @@
 //! A fake API server, with fakes of the garbage collector, Cluster API, CAPK and the operator.
 
-use guestcluster_bridge::adopt::{
-    Backup, Goal, Kind, Next, Object, Observed, Secret, Step, Write, next,
-};
-use guestcluster_planner::observed::Probe;
+use guestcluster_bridge::adopt::observed::{Backup, Kind, Object, Observed, Secret};
+use guestcluster_bridge::adopt::plan::{Goal, Step};
+use guestcluster_bridge::adopt::{Next, Write, next};
+use guestcluster_planner::model::observed::Probe;
 use serde_json::{Value, json};
 
 const USER_DATA: &str =

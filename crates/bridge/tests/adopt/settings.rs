@@ -1,10 +1,12 @@
 //! Files, API server settings and shared images that new machines inherit.
 
 use guestcluster_api::labels::{NODE_FILES, SHARED_IMAGES};
-use guestcluster_bridge::adopt::{Kind, Observed, Reason, adopt};
+use guestcluster_bridge::adopt::adopt;
+use guestcluster_bridge::adopt::observed::{Kind, Observed};
+use guestcluster_bridge::adopt::preflight::Reason;
 use guestcluster_bridge::capi::KEPT;
 use guestcluster_bridge::export::{Options, export};
-use guestcluster_planner::observed::Probe;
+use guestcluster_planner::model::observed::Probe;
 use serde_json::{Value, json};
 
 use crate::adopt::edits::{version, vm};

@@ -1,5 +1,6 @@
 //! Exports that keep the guest's CAs.
 
+use guestcluster_api::labels;
 use guestcluster_bridge::capi;
 use guestcluster_bridge::export::{ApiVersion, Export, ExportError, Options, export};
 use guestcluster_bridge::import::import;
@@ -30,7 +31,7 @@ fn secret(name: &str) -> Secret {
 #[test]
 fn exports_all_cas_only_on_request() {
     let mut guest = cluster(&full());
-    guest.status = Some(guestcluster_api::GuestClusterStatus::default());
+    guest.status = Some(guestcluster_api::status::GuestClusterStatus::default());
     let without = exported(&guest, ApiVersion::V1Beta2);
     assert!(without.secrets.is_empty());
     assert!(
@@ -45,7 +46,7 @@ fn exports_all_cas_only_on_request() {
     for secret in &with.secrets {
         assert_eq!(secret.type_.as_deref(), Some(capi::SECRET_TYPE));
         assert_eq!(
-            secret.metadata.labels.as_ref().unwrap()[capi::CLUSTER_NAME],
+            secret.metadata.labels.as_ref().unwrap()[labels::CAPI_CLUSTER],
             "prod"
         );
         assert!(secret.metadata.owner_references.is_none());

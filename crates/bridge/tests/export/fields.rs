@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use guestcluster_api::GuestClusterSpec;
+use guestcluster_api::spec::GuestClusterSpec;
 use serde_json::{Value, json};
 
 /// Returns an alternative value for each field of the full spec.

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use guestcluster_api::GuestClusterSpec;
+use guestcluster_api::spec::GuestClusterSpec;
 use guestcluster_bridge::export::{ApiVersion, Export};
 use guestcluster_bridge::import::import;
 use serde_json::{Value, json};

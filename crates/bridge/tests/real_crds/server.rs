@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use guestcluster_bridge::serve::Schema;
+use guestcluster_bridge::serve::observed::Schema;
 use guestcluster_envtest::{Server, capk_main_crd};
 use kube::Client;
 use serde_json::{Value, json};

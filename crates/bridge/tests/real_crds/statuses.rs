@@ -1,6 +1,7 @@
 //! Validates the provider's statuses against CAPK's CRDs.
 
-use guestcluster_bridge::serve::{Schema, capacity, plan};
+use guestcluster_bridge::serve::observed::Schema;
+use guestcluster_bridge::serve::{capacity, plan};
 use serde_json::{Value, json};
 
 use super::fixture::World;

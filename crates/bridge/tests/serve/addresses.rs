@@ -1,7 +1,9 @@
 //! etcd members whose Pod IP changes after an external restart.
 
 use guestcluster_bridge::capi;
-use guestcluster_bridge::serve::{Action, Machine, Refusal, Schema, needs_guest_probe};
+use guestcluster_bridge::serve::action::Action;
+use guestcluster_bridge::serve::needs_guest_probe;
+use guestcluster_bridge::serve::observed::{Machine, Refusal, Schema};
 use serde_json::json;
 
 use super::kinds;

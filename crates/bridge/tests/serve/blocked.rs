@@ -1,6 +1,6 @@
 //! Errors of other components in the provider's conditions.
 
-use guestcluster_bridge::serve::Schema;
+use guestcluster_bridge::serve::observed::Schema;
 use serde_json::json;
 
 use super::world::{World, read};

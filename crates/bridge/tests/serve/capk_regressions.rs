@@ -1,7 +1,9 @@
 //! Regression tests for known CAPK bugs.
 
+use guestcluster_api::labels;
 use guestcluster_bridge::capi;
-use guestcluster_bridge::serve::{Action, Refusal, Schema};
+use guestcluster_bridge::serve::action::Action;
+use guestcluster_bridge::serve::observed::{Refusal, Schema};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
 
@@ -13,7 +15,7 @@ fn service_selects_own_control_plane() {
     let mut world = World::new(Schema::V1Beta1);
     world.step();
     let selector = json!({
-        capi::ROLE: "control-plane", capi::CLUSTER_NAME: "c", capi::MACHINE_NAMESPACE: "ns",
+        labels::CAPI_ROLE: "control-plane", labels::CAPI_CLUSTER: "c", capi::MACHINE_NAMESPACE: "ns",
     });
     assert_eq!(world.applied["spec"]["selector"], selector);
     assert_eq!(world.applied["spec"]["type"], "LoadBalancer");

@@ -1,7 +1,8 @@
 //! `clusterctl move`.
 
 use guestcluster_bridge::capi;
-use guestcluster_bridge::serve::{Schema, plan};
+use guestcluster_bridge::serve::observed::Schema;
+use guestcluster_bridge::serve::plan;
 
 use super::kinds;
 use super::world::World;

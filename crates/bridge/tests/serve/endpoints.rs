@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_bridge::capi;
-use guestcluster_bridge::serve::{Action, Schema, plan};
+use guestcluster_api::labels;
+use guestcluster_bridge::serve::action::Action;
+use guestcluster_bridge::serve::observed::Schema;
+use guestcluster_bridge::serve::plan;
 use guestcluster_foreign::capk::{Endpoint, KubevirtCluster, KubevirtClusterSpec};
 use guestcluster_foreign::core::SlimServicePort;
 use serde_json::{Value, json};
@@ -255,7 +257,7 @@ fn left_by_capk(host: &str, port: i32) -> World {
     let infra = world.observed.infra.as_mut().unwrap();
     infra.status.get_or_insert_default().ready = true;
     let service = json!({
-        "metadata": { "name": "c-lb", "namespace": "ns", "labels": { capi::CLUSTER_NAME: "c" } },
+        "metadata": { "name": "c-lb", "namespace": "ns", "labels": { labels::CAPI_CLUSTER: "c" } },
         "spec": {
             "type": "NodePort", "clusterIP": "10.96.0.9",
             "ports": [{ "port": 6443, "nodePort": 30100 }],
@@ -347,7 +349,7 @@ fn repairs_backends_unless_an_older_release_wrote_the_service() {
             service.pointer_mut(parent).unwrap()[key] = json!("other");
             if is_older {
                 let labels = service["metadata"]["labels"].as_object_mut().unwrap();
-                labels.remove(guestcluster_planner::render::RENDER);
+                labels.remove(guestcluster_planner::model::digest::RENDER);
             }
             world.observed.service = serde_json::from_value(service).unwrap();
             assert_eq!(world.step().is_empty(), is_older, "{key}");

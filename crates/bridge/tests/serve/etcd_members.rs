@@ -2,9 +2,9 @@
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_bridge::capi;
-use guestcluster_bridge::serve::Schema;
-use guestcluster_planner::n_plus_one::Feasibility;
-use guestcluster_planner::observed::Probe;
+use guestcluster_bridge::serve::observed::Schema;
+use guestcluster_planner::model::n_plus_one::Feasibility;
+use guestcluster_planner::model::observed::Probe;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::json;

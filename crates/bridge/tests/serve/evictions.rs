@@ -1,12 +1,12 @@
 //! Machine eviction.
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
-use guestcluster_bridge::capi;
-use guestcluster_bridge::serve::{self, Machine, Schema};
-use guestcluster_planner::maintenance::EvictionStatus;
-use guestcluster_planner::n_plus_one::Feasibility;
-use guestcluster_planner::observed::{GuestPod, Probe};
-use guestcluster_planner::site::Eviction;
+use guestcluster_bridge::serve::observed::{Machine, Schema};
+use guestcluster_bridge::{capi, serve};
+use guestcluster_planner::fleet::maintenance::EvictionStatus;
+use guestcluster_planner::model::n_plus_one::Feasibility;
+use guestcluster_planner::model::observed::{GuestPod, Probe};
+use guestcluster_planner::model::site::eviction::Eviction;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::json;

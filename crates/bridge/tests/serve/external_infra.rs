@@ -1,7 +1,8 @@
 //! External infrastructure clusters.
 
 use guestcluster_bridge::capi;
-use guestcluster_bridge::serve::{Action, Infra, Schema};
+use guestcluster_bridge::serve::action::Action;
+use guestcluster_bridge::serve::observed::{Infra, Schema};
 use guestcluster_foreign::capk::SecretReference;
 
 use super::kinds;
@@ -81,7 +82,7 @@ fn existing_machine_keeps_its_infra() {
     use_external_infra(&mut world);
     let machine = &world.observed.machines["c-w-1"].object;
     let reference =
-        guestcluster_bridge::serve::infra_secret(world.observed.infra.as_ref(), machine);
+        guestcluster_bridge::serve::observed::infra_secret(world.observed.infra.as_ref(), machine);
     assert_eq!(reference, None);
 }
 

@@ -1,7 +1,8 @@
 //! Deletion of extra resources.
 
-use guestcluster_bridge::serve::{ExtraKind, Schema, Target, plan};
-use guestcluster_planner::observed::Probe;
+use guestcluster_bridge::serve::observed::{ExtraKind, Schema, Target};
+use guestcluster_bridge::serve::plan;
+use guestcluster_planner::model::observed::Probe;
 
 use super::kinds;
 use super::world::World;

@@ -1,9 +1,10 @@
 //! Evictions after a HostMaintenance's `forceAfterSeconds`.
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
-use guestcluster_bridge::serve::{Action, Schema};
-use guestcluster_planner::n_plus_one::Feasibility;
-use guestcluster_planner::observed::{GuestPod, Probe};
+use guestcluster_bridge::serve::action::Action;
+use guestcluster_bridge::serve::observed::Schema;
+use guestcluster_planner::model::n_plus_one::Feasibility;
+use guestcluster_planner::model::observed::{GuestPod, Probe};
 
 use super::etcd_members;
 use super::world::World;

@@ -1,7 +1,8 @@
 //! VM rendering.
 
+use guestcluster_api::labels;
 use guestcluster_bridge::capi;
-use guestcluster_bridge::serve::Schema;
+use guestcluster_bridge::serve::observed::Schema;
 use serde_json::{Value, json};
 
 use super::world::World;
@@ -25,7 +26,7 @@ fn adds_zone_and_anti_affinity() {
     let anti_affinity = &spec["affinity"]["podAntiAffinity"][required];
     assert_eq!(anti_affinity[0]["topologyKey"], "kubernetes.io/hostname");
     assert_eq!(
-        anti_affinity[0]["labelSelector"]["matchLabels"][capi::ROLE],
+        anti_affinity[0]["labelSelector"]["matchLabels"][labels::CAPI_ROLE],
         "control-plane"
     );
     world.add_machine("c-w-1", false);
@@ -103,8 +104,8 @@ fn preserves_template() {
     let vmi_labels = &vm["spec"]["template"]["metadata"]["labels"];
     for (labels, team) in [(&vm["metadata"]["labels"], "a"), (vmi_labels, "b")] {
         assert_eq!(labels["team"], team);
-        assert_eq!(labels[capi::ROLE], "worker");
-        assert_eq!(labels[capi::CLUSTER_NAME], "c");
+        assert_eq!(labels[labels::CAPI_ROLE], "worker");
+        assert_eq!(labels[labels::CAPI_CLUSTER], "c");
         assert_eq!(labels[capi::MACHINE_NAME], "c-w-1");
         assert_eq!(labels[capi::MACHINE_NAMESPACE], "ns");
         assert_eq!(

@@ -1,8 +1,9 @@
 //! Matching machines to guest Nodes.
 
 use guestcluster_bridge::capi;
-use guestcluster_bridge::serve::{Action, Schema};
-use guestcluster_planner::observed::{GuestNode, GuestPod};
+use guestcluster_bridge::serve::action::Action;
+use guestcluster_bridge::serve::observed::Schema;
+use guestcluster_planner::model::observed::{GuestNode, GuestPod};
 
 use super::evictions::start_unchecked_worker;
 use super::kinds;

@@ -1,7 +1,7 @@
 //! A paused VM is reported, and exempt from remediation until its Node has had time to recover.
 
 use guestcluster_bridge::capi::SKIP_REMEDIATION;
-use guestcluster_bridge::serve::Schema;
+use guestcluster_bridge::serve::observed::Schema;
 use kube::ResourceExt;
 use serde_json::json;
 

@@ -1,6 +1,7 @@
 //! The default PriorityClass of control-plane VMs.
 
-use guestcluster_bridge::serve::{Infra, Schema, virtual_machine};
+use guestcluster_bridge::serve::observed::{Infra, Schema};
+use guestcluster_bridge::serve::virtual_machine;
 use serde_json::{Value, json};
 
 use super::world::World;

@@ -1,6 +1,6 @@
 //! When a KubevirtMachine is ready, and which addresses it reports.
 
-use guestcluster_bridge::serve::Schema;
+use guestcluster_bridge::serve::observed::Schema;
 use guestcluster_bridge::serve::user_data::Content;
 use serde_json::json;
 

@@ -1,7 +1,8 @@
 //! Evictions in which the VMI deletion is rejected.
 
-use guestcluster_bridge::serve::{self, Refusal, Schema};
-use guestcluster_planner::maintenance::EvictionStatus;
+use guestcluster_bridge::serve;
+use guestcluster_bridge::serve::observed::{Refusal, Schema};
+use guestcluster_planner::fleet::maintenance::EvictionStatus;
 
 use super::kinds;
 use super::world::World;

@@ -1,8 +1,9 @@
 //! Templates that rely on defaults, instancetypes and CDI.
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
-use guestcluster_bridge::serve::{Schema, plan, shares_cpus};
-use guestcluster_planner::n_plus_one::Feasibility;
+use guestcluster_bridge::serve::observed::Schema;
+use guestcluster_bridge::serve::{plan, shares_cpus};
+use guestcluster_planner::model::n_plus_one::Feasibility;
 use serde_json::{Value, json};
 
 use super::kinds;

@@ -1,7 +1,8 @@
 //! Readiness while the guest API is unreachable.
 
-use guestcluster_bridge::serve::{Schema, plan};
-use guestcluster_planner::observed::Probe;
+use guestcluster_bridge::serve::observed::Schema;
+use guestcluster_bridge::serve::plan;
+use guestcluster_planner::model::observed::Probe;
 use k8s_openapi::jiff::SignedDuration;
 
 use super::evictions::start_unchecked_worker;

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use guestcluster_bridge::serve::observed::{Refusal, Schema, UserData};
 use guestcluster_bridge::serve::user_data::{Content, scrubbed, with_unpinned_mac};
-use guestcluster_bridge::serve::{Refusal, Schema, UserData};
 use serde_json::{Value, json};
 
 use super::kinds;

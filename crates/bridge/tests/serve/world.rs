@@ -4,17 +4,20 @@ mod secrets;
 
 use std::collections::BTreeMap;
 
+use guestcluster_api::labels;
 use guestcluster_bridge::capi;
-use guestcluster_bridge::serve::{
-    Action, ExtraKind, Guest, Machine, Observed, Owner, Refusal, Schema, Target, plan,
+use guestcluster_bridge::serve::action::{Action, Owner};
+use guestcluster_bridge::serve::observed::{
+    ExtraKind, Guest, Machine, Observed, Refusal, Schema, Target,
 };
+use guestcluster_bridge::serve::plan;
 use guestcluster_foreign::capi as core;
 use guestcluster_foreign::capk::{KubevirtCluster, KubevirtMachine, KubevirtMachineStatus};
 use guestcluster_foreign::core::SlimService;
 use guestcluster_foreign::kubevirt::{
     VirtualMachine, VirtualMachineInstance, VirtualMachineInstanceStatus,
 };
-use guestcluster_planner::observed::{GuestNode, GuestPod, Probe};
+use guestcluster_planner::model::observed::{GuestNode, GuestPod, Probe};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
@@ -242,7 +245,7 @@ impl World {
     }
 
     pub fn add_machine(&mut self, name: &str, is_control_plane: bool) {
-        let mut labels = json!({ capi::CLUSTER_NAME: "c" });
+        let mut labels = json!({ labels::CAPI_CLUSTER: "c" });
         if is_control_plane {
             labels[capi::CONTROL_PLANE_MACHINE] = json!("");
         }

@@ -5,12 +5,13 @@ use std::io::{IsTerminal as _, Write as _};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
-use guestcluster_api::GuestCluster;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_bridge::adopt::observed::{Kind, Object, Observed};
+use guestcluster_bridge::adopt::plan::{Goal, Step};
 use guestcluster_bridge::adopt::{
-    Change, Goal, Kind, Next, Object, Observed, Phase, Step, Write, adopt, current_phase, next,
-    vmi_uids,
+    Change, Next, Phase, Write, adopt, current_phase, next, vmi_uids,
 };
-use guestcluster_planner::observed::Probe;
+use guestcluster_planner::model::observed::Probe;
 use guestcluster_shell::clock::monotonic;
 use kube::api::{
     DeleteParams, DynamicObject, Patch, PatchParams, PostParams, Preconditions, PropagationPolicy,

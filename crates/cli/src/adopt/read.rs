@@ -1,11 +1,11 @@
 //! Reads the state that an adoption is planned from.
 
 use anyhow::{Context as _, anyhow};
-use guestcluster_bridge::adopt::{
-    Backup, COPY_KEY, Guest, Kind, Observed, Secret, shared_image_namespace,
-};
+use guestcluster_api::names::secrets;
+use guestcluster_bridge::adopt::observed::{Backup, Guest, Kind, Observed, Secret};
+use guestcluster_bridge::adopt::{COPY_KEY, shared_image_namespace};
 use guestcluster_bridge::capi;
-use guestcluster_planner::observed::Probe;
+use guestcluster_planner::model::observed::Probe;
 use guestcluster_shell::error::is_absent;
 use guestcluster_shell::kubeconfig;
 use k8s_openapi::api::core::v1::{self, ConfigMap, Namespace, Node, Pod};
@@ -117,7 +117,7 @@ async fn objects(client: &Client, namespace: &str, kind: Kind) -> Result<Vec<Val
 
 /// Reads the guest using Cluster API's kubeconfig Secret.
 async fn guest(client: &Client, namespace: &str, name: &str) -> anyhow::Result<Guest> {
-    let secret = capi::kubeconfig_secret(name);
+    let secret = secrets::kubeconfig(name);
     let secrets = Api::<v1::Secret>::namespaced(client.clone(), namespace);
     let found = secrets.get(&secret).await.map_err(|error| {
         if is_forbidden(&error) {

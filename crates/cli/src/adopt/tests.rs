@@ -1,7 +1,8 @@
 //! Tests of the dry-run output.
 
-use guestcluster_bridge::adopt::{Backup, COPY_KEY, Change, Kind, Observed, adopt};
-use guestcluster_planner::observed::Probe;
+use guestcluster_bridge::adopt::observed::{Backup, Kind, Observed};
+use guestcluster_bridge::adopt::{COPY_KEY, Change, adopt};
+use guestcluster_planner::model::observed::Probe;
 use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 

@@ -4,13 +4,12 @@ use std::io::{IsTerminal, Write};
 use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
-use guestcluster_api::GuestClusterBackup;
-use guestcluster_api::backup::BackupResult;
+use guestcluster_api::backup::{BackupResult, GuestClusterBackup};
 use guestcluster_backup::Hashed;
-use guestcluster_planner::backup::pod::{DOWNLOAD_PORT, Pods};
-use guestcluster_planner::backup::{blocked, outcome};
-use guestcluster_planner::pod_ids::PodIds;
-use guestcluster_planner::site::HelperPods;
+use guestcluster_planner::features::backup::pod::{DOWNLOAD_PORT, Pods};
+use guestcluster_planner::features::backup::{blocked, outcome};
+use guestcluster_planner::model::pod_ids::PodIds;
+use guestcluster_planner::model::site::helper_pods::HelperPods;
 use http_body_util::BodyExt;
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kube::api::{DeleteParams, PostParams};

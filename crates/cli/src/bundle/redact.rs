@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use anyhow::Result;
 use guestcluster_api::quoted::{OMITTED, omit};
-use guestcluster_planner::console::{PREFIX, mark_line, unmark_line};
+use guestcluster_bootstrap::console::{PREFIX, mark_line, unmark_line};
 use regex::Regex;
 use serde_json::Value;
 

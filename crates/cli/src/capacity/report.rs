@@ -7,8 +7,12 @@ use guestcluster_api::labels;
 use guestcluster_capacity::resource::{CPU, HUGEPAGES, MEMORY};
 use guestcluster_capacity::{Quantity, Requests, Rounding, amount};
 use guestcluster_operator::snapshot::Snapshot;
-use guestcluster_planner::n_plus_one::{Feasibility, Headroom};
-use guestcluster_planner::{Desired, desired};
+use guestcluster_planner::facts::n_plus_one;
+use guestcluster_planner::fleet::headroom;
+use guestcluster_planner::fleet::headroom::Headroom;
+use guestcluster_planner::manifests::allocatable::allocatable;
+use guestcluster_planner::model::desired::{self, Desired};
+use guestcluster_planner::model::n_plus_one::Feasibility;
 use serde::Serialize;
 
 use crate::columns::align;
@@ -110,7 +114,7 @@ impl fmt::Display for Resources {
 }
 
 pub fn hosts(snapshot: &Snapshot) -> Vec<Host> {
-    let analysis = snapshot.fleet.analyze(&snapshot.hosts, &snapshot.usage);
+    let analysis = n_plus_one::analyze(&snapshot.fleet, &snapshot.hosts, &snapshot.usage);
     let row = |host: &guestcluster_capacity::Host| {
         let machines = snapshot
             .fleet
@@ -153,8 +157,9 @@ pub fn hosts(snapshot: &Snapshot) -> Vec<Host> {
 
 impl Guest {
     pub fn new(desired: &Desired, snapshot: Option<&Snapshot>) -> Self {
-        let headroom =
-            |failure| snapshot.map(|s| s.fleet.headroom(desired, failure, &s.hosts, &s.usage));
+        let headroom = |failure| {
+            snapshot.map(|s| headroom::headroom(&s.fleet, desired, failure, &s.hosts, &s.usage))
+        };
         Self {
             namespace: desired.identity.namespace.clone(),
             name: desired.identity.name.clone(),
@@ -197,7 +202,7 @@ impl Pool {
             Resources::of(&pool.requests()),
             Resources::new(cpus, pool.memory()),
         );
-        let allocatable = Resources::of(&desired.allocatable(pool));
+        let allocatable = Resources::of(&allocatable(desired, pool));
         Self {
             name: pool.name.clone(),
             replicas: pool.replicas,

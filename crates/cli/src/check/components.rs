@@ -1,9 +1,10 @@
 //! Checks that Kubernetes, KubeVirt, CDI and the operator are installed in suitable versions.
 
 use guestcluster_api::release::Release;
-use guestcluster_planner::decide::{
-    OLDEST_KUBEVIRT, TESTED_KUBEVIRT, cdi_ignores_checksums, minor_release,
+use guestcluster_planner::facts::preflight::{
+    OLDEST_KUBEVIRT, TESTED_KUBEVIRT, cdi_ignores_checksums,
 };
+use guestcluster_planner::model::version::minor_release;
 use kube::ResourceExt;
 use kube::api::DynamicObject;
 

@@ -1,12 +1,16 @@
 //! Tries the planned guest without creating it: in the planner, and in dry runs of its objects.
 
-use guestcluster_api::{GuestCluster, GuestClusterStatus, Reason};
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_operator::snapshot::{ListError, Snapshot as Fleet};
-use guestcluster_planner::baking::BakeSettings;
-use guestcluster_planner::decide::preflight_error;
-use guestcluster_planner::preview::{Change, preview};
-use guestcluster_planner::site::{Guarantees, sample_objects};
-use guestcluster_planner::{Desired, Observed};
+use guestcluster_planner::facts::preflight::preflight_error;
+use guestcluster_planner::fleet::preview::{Change, preview};
+use guestcluster_planner::fleet::sample::sample_objects;
+use guestcluster_planner::model::baking::BakeSettings;
+use guestcluster_planner::model::desired::Desired;
+use guestcluster_planner::model::observed::Observed;
+use guestcluster_planner::model::site::alteration::Guarantees;
 use guestcluster_shell::clock::now;
 use k8s_openapi::api::authorization::v1::SelfSubjectAccessReview;
 use kube::api::{DynamicObject, PostParams};

@@ -3,7 +3,9 @@
 use std::net::IpAddr;
 
 use guestcluster_operator::cache::load_balancing::{LoadBalancer, detect};
-use guestcluster_planner::site::{LoadBalancing, REQUESTED_ADDRESS, requested_addresses};
+use guestcluster_planner::model::site::load_balancing::{
+    LoadBalancing, REQUESTED_ADDRESS, requested_addresses,
+};
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
 

@@ -5,9 +5,9 @@ use guestcluster_api::labels;
 use guestcluster_foreign::core::HostNode;
 use guestcluster_foreign::multus::NetworkAttachmentDefinition;
 use guestcluster_operator::cache::load_balancing;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::load_balancers::Limits;
-use guestcluster_planner::site::HelperPods;
+use guestcluster_planner::model::desired::Settings;
+use guestcluster_planner::model::load_balancers::limits::Limits;
+use guestcluster_planner::model::site::helper_pods::HelperPods;
 use guestcluster_shell::error::is_absent;
 use kube::api::{DynamicObject, ListParams};
 use kube::{Api, Client};
@@ -67,7 +67,7 @@ impl Snapshot {
                 .unwrap_or_default()
                 .into(),
             isolation: self
-                .parsed::<guestcluster_planner::site::IsolationSettings>("--isolation=")
+                .parsed::<guestcluster_planner::model::isolation::IsolationSettings>("--isolation=")
                 .pop()
                 .unwrap_or_default()
                 .into(),

@@ -2,7 +2,9 @@
 
 use std::cmp::Reverse;
 
-use guestcluster_planner::volumes::{EXPANSION_GATE, HOTPLUG_GATE, gate_advice, missing_gates};
+use guestcluster_planner::model::volumes::{
+    EXPANSION_GATE, HOTPLUG_GATE, gate_advice, missing_gates,
+};
 use kube::ResourceExt;
 use kube::api::DynamicObject;
 use serde_json::Value;

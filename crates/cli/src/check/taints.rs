@@ -2,8 +2,8 @@
 
 use guestcluster_capacity::Taint;
 use guestcluster_foreign::core::HostNode;
-use guestcluster_planner::desired::placement_requirements;
-use guestcluster_planner::site::DRAIN_TAINT;
+use guestcluster_planner::model::desired::placement_requirements;
+use guestcluster_planner::model::site::eviction::DRAIN_TAINT;
 use serde_json::{Value, json};
 
 use super::finding::Outcome;

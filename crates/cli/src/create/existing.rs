@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use guestcluster_api::GuestCluster;
-use guestcluster_planner::desired::InForce;
-use guestcluster_shell::NamespacedName;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::model::desired::InForce;
+use guestcluster_shell::store::NamespacedName;
 use kube::{Api, Client, Config};
 use serde_json::Value;
 

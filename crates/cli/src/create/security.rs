@@ -1,8 +1,8 @@
 //! The security settings of the manifest.
 
 use clap::Args;
-use guestcluster_api::GuestCluster;
-use guestcluster_shell::NamespacedName;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_shell::store::NamespacedName;
 use serde_json::{Value, json};
 
 #[derive(Args)]

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use guestcluster_api::status::MachineStatus;
-use guestcluster_api::{ConditionType, GuestClusterStatus, labels};
-use guestcluster_planner::machines::{MachineView, Phase, recorded_pools};
-use guestcluster_planner::{Desired, observed};
+use guestcluster_api::conditions::ConditionType;
+use guestcluster_api::labels;
+use guestcluster_api::status::{GuestClusterStatus, MachineStatus};
+use guestcluster_planner::facts::machines::{MachineView, Phase, recorded_pools};
+use guestcluster_planner::model::desired::Desired;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde::Serialize;
 
@@ -79,7 +80,7 @@ impl Report {
         desired: &Desired,
         status: &GuestClusterStatus,
         views: &BTreeMap<String, MachineView<'_>>,
-        hosts: Option<&[observed::Host]>,
+        hosts: Option<&[guestcluster_capacity::Host]>,
         notes: Vec<String>,
     ) -> Self {
         let pools = recorded_pools(status).map(|(name, machines)| Pool {
@@ -122,7 +123,7 @@ impl Report {
 fn machine(
     status: &MachineStatus,
     view: Option<&MachineView<'_>>,
-    hosts: Option<&[observed::Host]>,
+    hosts: Option<&[guestcluster_capacity::Host]>,
 ) -> Machine {
     let vmi = view.and_then(|view| view.instance);
     let disks = view.into_iter().flat_map(|view| &view.disks);
@@ -142,7 +143,7 @@ fn machine(
     }
 }
 
-fn host(name: &str, hosts: Option<&[observed::Host]>) -> Host {
+fn host(name: &str, hosts: Option<&[guestcluster_capacity::Host]>) -> Host {
     let found = hosts.map(|hosts| hosts.iter().find(|host| host.name == name));
     Host {
         name: name.to_owned(),
@@ -251,8 +252,9 @@ fn condition_problems(conditions: &[Condition]) -> Vec<(Layer, String)> {
 
 #[cfg(test)]
 mod tests {
-    use guestcluster_planner::desired::Settings;
-    use guestcluster_testkit::{World, cluster};
+    use guestcluster_planner::model::desired::Settings;
+    use guestcluster_testkit::build::cluster;
+    use guestcluster_testkit::world::World;
 
     use super::*;
 

@@ -1,7 +1,10 @@
 //! Deletes what a game day created. Every such object is named after the guest.
 
 use anyhow::{Result, bail};
-use guestcluster_api::{GuestCluster, GuestClusterBackup, HostMaintenance, labels};
+use guestcluster_api::backup::GuestClusterBackup;
+use guestcluster_api::host_maintenance::HostMaintenance;
+use guestcluster_api::labels;
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_shell::apply::Object;
 use guestcluster_shell::error::is_absent;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret};

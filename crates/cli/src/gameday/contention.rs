@@ -1,8 +1,8 @@
 //! Loads the CPUs, memory and disks of the guest's Nodes, and of one host.
 
 use anyhow::{Result, ensure};
-use guestcluster_api::GuestClusterStatus;
-use guestcluster_planner::pod_ids::PodIds;
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_planner::model::pod_ids::PodIds;
 use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
 use kube::{Api, Resource as _, ResourceExt};
 use serde_json::{Value, json};

@@ -4,9 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::ValueEnum;
-use guestcluster_api::{ConditionType, GuestClusterStatus, HostMaintenance, labels};
+use guestcluster_api::conditions::ConditionType;
+use guestcluster_api::host_maintenance::HostMaintenance;
+use guestcluster_api::labels;
+use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_foreign::kubevirt::VirtualMachineInstance;
-use guestcluster_planner::machines::recorded;
+use guestcluster_planner::facts::machines::recorded;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;

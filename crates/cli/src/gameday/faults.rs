@@ -6,7 +6,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use guestcluster_api::{GuestCluster, GuestClusterStatus};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::status::GuestClusterStatus;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::{Api, ResourceExt};
 use regex::Regex;

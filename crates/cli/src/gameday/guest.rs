@@ -8,10 +8,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use guestcluster_api::spec::Deletion;
-use guestcluster_api::{ConditionType, GuestCluster, GuestClusterStatus, labels, names};
+use guestcluster_api::conditions::ConditionType;
+use guestcluster_api::spec::{Deletion, GuestCluster};
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_api::{labels, names};
 use guestcluster_bridge::capi::KUBECONFIG_KEY;
-use guestcluster_planner::desired::InForce;
+use guestcluster_planner::model::desired::InForce;
 use guestcluster_shell::apply::Object;
 use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::kubeconfig;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use guestcluster_api::labels;
-use guestcluster_planner::backup::blocked;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::{Desired, render};
+use guestcluster_planner::features::backup::blocked;
+use guestcluster_planner::manifests;
+use guestcluster_planner::model::desired::{Desired, Settings};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, ListParams, LogParams, PostParams};
 use kube::{Api, ResourceExt};
@@ -26,7 +26,7 @@ pub(super) async fn api(guest: &Guest) -> Result<Api<Pod>> {
 /// Returns the spec of a Pod that runs `script` with `volume` at `/data`. flannel's image has a shell.
 pub(super) async fn shell(guest: &Guest, script: &str, mut volume: Value) -> Result<Value> {
     let desired = Desired::parse_partial(&*guest.in_force().await?, &Settings::default()).0;
-    let flannel = render::flannel(&desired, ("", 0));
+    let flannel = manifests::flannel(&desired, ("", 0));
     let image = "/spec/template/spec/containers/0/image";
     volume["name"] = json!("data");
     Ok(json!({

@@ -1,7 +1,9 @@
 //! Deletes the guest, and recreates it from its backup.
 
 use anyhow::{Context as _, Result, ensure};
-use guestcluster_api::{GuestClusterBackup, GuestClusterStatus, labels};
+use guestcluster_api::backup::GuestClusterBackup;
+use guestcluster_api::labels;
+use guestcluster_api::status::GuestClusterStatus;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, ResourceExt};

@@ -3,9 +3,11 @@
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use guestcluster_api::backup::{BackupPhase, IDENTITY_KEY};
+use guestcluster_api::backup::{BackupPhase, GuestClusterBackup, IDENTITY_KEY};
+use guestcluster_api::conditions::{ConditionType, Reason};
+use guestcluster_api::labels;
 use guestcluster_api::restore::{RestorePhase, RestoreRequest};
-use guestcluster_api::{ConditionType, GuestClusterBackup, GuestClusterStatus, Reason, labels};
+use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_backup::Keys;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
 use serde_json::{Value, json};

@@ -1,7 +1,9 @@
 //! Checks that a tenant cannot reach the guest's consoles, disks or CA in the infrastructure cluster.
 
 use anyhow::{Context as _, Result, ensure};
-use guestcluster_api::{GuestCluster, GuestClusterStatus, labels, names};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_api::{labels, names};
 use http::{Request, StatusCode};
 use kube::{Api, Client};
 

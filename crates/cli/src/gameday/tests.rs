@@ -1,6 +1,5 @@
 use clap::Parser;
-use guestcluster_api::GuestCluster;
-use guestcluster_api::spec::Deletion;
+use guestcluster_api::spec::{Deletion, GuestCluster};
 use http::StatusCode;
 use serde_json::json;
 

@@ -1,10 +1,10 @@
 //! Upgrades Kubernetes, and goes back by a restore.
 
 use anyhow::{Context as _, Result, ensure};
-use guestcluster_api::spec::Image;
-use guestcluster_api::{GuestClusterSpec, GuestClusterStatus};
-use guestcluster_planner::machines::recorded;
-use guestcluster_shell::NamespacedName;
+use guestcluster_api::spec::{GuestClusterSpec, Image};
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_planner::facts::machines::recorded;
+use guestcluster_shell::store::NamespacedName;
 use serde_json::{Value, json};
 
 use super::guest::{Guest, ensure_settled};

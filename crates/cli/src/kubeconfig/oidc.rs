@@ -1,7 +1,7 @@
 //! A kubeconfig without secrets, which signs its user in with kubelogin.
 
 use anyhow::{Context as _, Result};
-use guestcluster_planner::desired::{Identity, InForce};
+use guestcluster_planner::model::desired::{Identity, InForce};
 use k8s_openapi::ByteString;
 use serde_json::json;
 
@@ -71,7 +71,7 @@ pub(super) fn access(cluster: &InForce, scopes: &[String]) -> Result<Access> {
 
 #[cfg(test)]
 mod tests {
-    use guestcluster_api::GuestCluster;
+    use guestcluster_api::spec::GuestCluster;
 
     use super::*;
     use crate::kubeconfig::text::Text;

@@ -1,7 +1,7 @@
 //! Validates a GuestCluster against the schema and CEL rules of its CRD.
 
 use anyhow::{Context as _, Result, ensure};
-use guestcluster_api::GuestCluster;
+use guestcluster_api::spec::GuestCluster;
 use kube::CustomResourceExt;
 use kube_cel::ErrorKind;
 use regex::Regex;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use guestcluster_api::labels::{self, Role};
 use guestcluster_foreign::core::HostNode;
-use guestcluster_planner::inventory::{Link, State};
+use guestcluster_planner::facts::inventory::{Link, State};
 use kube::ResourceExt;
 use serde::Serialize;
 

@@ -3,12 +3,11 @@
 //! It only prints, to stderr. Whether to ask is up to the command, so that scripts keep running.
 
 use anyhow::{Result, anyhow};
-use guestcluster_api::GuestCluster;
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::{InForce, Settings};
-use guestcluster_planner::preview::{Change, Loss, losses};
-use guestcluster_shell::NamespacedName;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::fleet::preview::{Change, Loss, losses};
+use guestcluster_planner::model::desired::{Desired, InForce, Settings};
 use guestcluster_shell::clock::now;
+use guestcluster_shell::store::NamespacedName;
 use kube::Client;
 use serde_json::Value;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use guestcluster_api::GuestClusterSpec;
+use guestcluster_api::spec::GuestClusterSpec;
 use serde::Serialize;
 use serde_json::{Value, json};
 

@@ -1,8 +1,8 @@
 //! Asks the API server what a write would store, and what it warns of.
 
 use anyhow::{Context as _, Result};
-use guestcluster_api::GuestCluster;
-use guestcluster_shell::NamespacedName;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_shell::store::NamespacedName;
 use kube::api::{Patch, PatchParams};
 use kube::core::{Request, Status};
 use kube::{Api, Client, Resource, ResourceExt};

@@ -1,8 +1,8 @@
 //! The result of `plan` for one guest.
 
-use guestcluster_planner::n_plus_one::{Analysis, GuestAnalysis, shortfall_message};
-use guestcluster_planner::preview::{Operation, Step, UsableWorkers};
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::fleet::preview::{Operation, Step, UsableWorkers};
+use guestcluster_planner::model::n_plus_one::{Analysis, GuestAnalysis, shortfall_message};
+use guestcluster_shell::store::NamespacedName;
 use serde::Serialize;
 
 use super::Exit;

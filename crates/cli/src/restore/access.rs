@@ -1,6 +1,6 @@
 //! Tells the user whose access a command brings back.
 
-use guestcluster_api::GuestCluster;
+use guestcluster_api::spec::GuestCluster;
 use serde_json::{Value, json};
 
 /// Describes the provider and the groups of a spec.

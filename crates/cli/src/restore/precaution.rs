@@ -1,7 +1,8 @@
 //! Backs up the state that a restore is about to discard.
 
 use anyhow::{Context as _, Result, ensure};
-use guestcluster_api::{ConditionType, GuestCluster};
+use guestcluster_api::conditions::ConditionType;
+use guestcluster_api::spec::GuestCluster;
 use kube::Api;
 
 use super::Command;

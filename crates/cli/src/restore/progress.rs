@@ -1,8 +1,9 @@
 //! Reads the progress of a restore from status.
 
 use anyhow::{bail, ensure};
+use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_api::{ConditionType, GuestCluster};
+use guestcluster_api::spec::GuestCluster;
 
 use super::{last_id, status};
 

@@ -5,18 +5,19 @@
 
 use anyhow::{Context as _, ensure};
 use guestcluster_api::backup::IDENTITY_KEY;
+use guestcluster_api::class::GuestClusterClass;
 use guestcluster_api::labels;
 use guestcluster_api::restore::RestoreRequest;
+use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
 use guestcluster_api::updates::{FIXED_BY_DATA, immutable_values};
-use guestcluster_api::{GuestCluster, GuestClusterClass, GuestClusterSpec};
 use guestcluster_backup::Keys;
 use guestcluster_backup::archive::{Header, read_header};
 use guestcluster_backup::restore::{last_ordinals, saved_cluster};
-use guestcluster_planner::class::merge;
-use guestcluster_planner::credentials::group_bindings;
-use guestcluster_planner::decide::minor_release;
-use guestcluster_planner::desired::InForce;
-use guestcluster_planner::record;
+use guestcluster_planner::fleet::class::merge;
+use guestcluster_planner::lifecycle::record;
+use guestcluster_planner::model::access::group_bindings;
+use guestcluster_planner::model::desired::InForce;
+use guestcluster_planner::model::version::minor_release;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::{ApiResource, DynamicObject, PostParams};
 use kube::{Api, ResourceExt};

@@ -1,9 +1,8 @@
 //! Reverts the edit of `--patch` when its restore does not complete.
 
 use anyhow::Context as _;
-use guestcluster_api::GuestCluster;
-use guestcluster_api::GuestClusterSpec;
 use guestcluster_api::restore::{Edit, RestorePhase};
+use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
 use kube::ResourceExt;
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};

@@ -3,12 +3,13 @@
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use guestcluster_api::backup::{
-    ACCESS_KEY_ID, BackupLocation, CA_KEY, Destination, IDENTITY_KEY, S3Destination, SECRET_KEY,
+    ACCESS_KEY_ID, BackupLocation, CA_KEY, Destination, GuestClusterBackup, IDENTITY_KEY,
+    S3Destination, SECRET_KEY,
 };
 use guestcluster_api::restore::RestoreRequest;
-use guestcluster_api::{GuestCluster, GuestClusterBackup};
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_backup::{Keys, S3Credentials, S3Options, Store};
-use guestcluster_planner::backup::history_uid;
+use guestcluster_planner::features::backup::history_uid;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt};
 

@@ -3,7 +3,7 @@
 use guestcluster_api::backup::{ACCESS_KEY_ID, BackupLocation, IDENTITY_KEY, SECRET_KEY};
 use guestcluster_api::labels::BACKUP_STORAGE;
 use guestcluster_backup::S3Options;
-use guestcluster_planner::backup::Storage;
+use guestcluster_planner::features::backup::Storage;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_planner::Desired;
-use guestcluster_planner::n_plus_one::FleetMachine;
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::model::desired::Desired;
+use guestcluster_planner::model::n_plus_one::FleetMachine;
+use guestcluster_shell::store::NamespacedName;
 use kube::ResourceExt;
 
 use super::capacity::allocations;

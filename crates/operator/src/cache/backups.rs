@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use guestcluster_api::GuestCluster;
 use guestcluster_api::backup::BackupLocation;
-use guestcluster_planner::backup::Storage;
-use guestcluster_shell::NamespacedName;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::features::backup::Storage;
 use guestcluster_shell::clock::{Instant, monotonic};
+use guestcluster_shell::store::NamespacedName;
 
 use crate::mutex::lock;
 

@@ -1,10 +1,9 @@
 //! Derives host capacity and usage from the stores.
 
 use guestcluster_api::labels;
-use guestcluster_capacity::{Host, Taint, Usage};
+use guestcluster_capacity::{Allocation, Host, Taint, Usage};
 use guestcluster_foreign::core::HostNode;
-use guestcluster_planner::observed::Allocation;
-use guestcluster_shell::NamespacedName;
+use guestcluster_shell::store::NamespacedName;
 use kube::ResourceExt;
 
 use super::host_pod::HostPod;

@@ -3,18 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use guestcluster_bridge::capi as names;
-use guestcluster_bridge::serve::{self, Machine};
+use guestcluster_bridge::serve::observed::Machine;
+use guestcluster_bridge::{capi as names, serve};
 use guestcluster_capacity::Requests;
 use guestcluster_foreign::core::LauncherPod;
 use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
-use guestcluster_planner::desired::placement_requirements;
-use guestcluster_planner::inventory;
-use guestcluster_planner::maintenance::EvictionStatus;
-use guestcluster_planner::n_plus_one::FleetMachine;
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::facts::inventory;
+use guestcluster_planner::fleet::maintenance::EvictionStatus;
+use guestcluster_planner::model::desired::placement_requirements;
+use guestcluster_planner::model::n_plus_one::FleetMachine;
 use guestcluster_shell::queue::Queue;
-use guestcluster_shell::store::Store;
+use guestcluster_shell::store::{NamespacedName, Store};
 use kube::ResourceExt;
 
 use crate::cache::capi_stores::{Stores, cluster_of, owner};
@@ -164,7 +163,8 @@ impl CapiMachines {
                 requests,
                 requirements,
                 pool_requirements: None,
-                apart: serve::requires_anti_affinity(&machine).then(|| guest.clone()),
+                apart: serve::virtual_machine::requires_anti_affinity(&machine)
+                    .then(|| guest.clone()),
                 tenant: machine.object.namespace().unwrap_or_default(),
                 guest,
             });

@@ -11,10 +11,9 @@ use guestcluster_api::labels;
 use guestcluster_bridge::capi as names;
 use guestcluster_foreign::capi::{Cluster, Machine};
 use guestcluster_foreign::capk::{KubevirtCluster, KubevirtMachine, KubevirtMachineTemplate};
-use guestcluster_shell::NamespacedName;
 use guestcluster_shell::expectations::Expectations;
 use guestcluster_shell::queue::Queue;
-use guestcluster_shell::store::{Store, Watch};
+use guestcluster_shell::store::{NamespacedName, Store, Watch};
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::{NamespaceResourceScope, PartialObjectMeta};
 use kube::{Api, Client, Resource, ResourceExt};
@@ -62,7 +61,7 @@ impl Stores {
             templates: watches.add(Watch::new, |q, t: &KubevirtMachineTemplate| {
                 q.templates.add(NamespacedName::of(t));
             }),
-            secrets: watches.owned(|w| w.labels(names::CLUSTER_NAME)),
+            secrets: watches.owned(|w| w.labels(labels::CAPI_CLUSTER)),
         }
     }
 
@@ -107,7 +106,7 @@ impl Watches {
 
     /// Watches a kind and enqueues the Cluster of each changed object.
     pub fn owned<K: Namespaced>(&mut self, filter: fn(Watch<K>) -> Watch<K>) -> Store<K> {
-        let watch = move |api| filter(Watch::new(api)).indexed_by(names::CLUSTER_NAME);
+        let watch = move |api| filter(Watch::new(api)).indexed_by(labels::CAPI_CLUSTER);
         self.add(watch, |queues, object: &K| {
             if let Some(cluster) = cluster_of(object) {
                 queues.clusters.add(cluster);
@@ -151,7 +150,7 @@ pub fn cluster_of<K: Resource>(object: &K) -> Option<NamespacedName> {
         .get(names::MACHINE_NAMESPACE)
         .or_else(|| all.get(labels::NAMESPACE));
     let namespace = labelled.or(object.meta().namespace.as_ref())?;
-    let name = all.get(names::CLUSTER_NAME).map(String::as_str);
+    let name = all.get(labels::CAPI_CLUSTER).map(String::as_str);
     let name = name.or_else(|| owner(object, "Cluster"))?;
     Some(NamespacedName::new(namespace, name))
 }
@@ -203,7 +202,7 @@ mod tests {
     #[tokio::test]
     async fn unreadable_object_blocks_only_its_own_cluster() {
         let response = json!({ "metadata": { "resourceVersion": "1" }, "items": [{
-            "metadata": { "namespace": "a", "name": "c", "labels": { names::CLUSTER_NAME: "c" } },
+            "metadata": { "namespace": "a", "name": "c", "labels": { labels::CAPI_CLUSTER: "c" } },
             "spec": 7,
         }]});
         let server = tower::service_fn(move |_: Request<Body>| {
@@ -211,7 +210,7 @@ mod tests {
             async { Ok::<_, Infallible>(Response::new(body)) }
         });
         let api = Api::<KubevirtCluster>::all(Client::new(server, "default"));
-        let (store, feed) = Watch::new(api).indexed_by(names::CLUSTER_NAME).split();
+        let (store, feed) = Watch::new(api).indexed_by(labels::CAPI_CLUSTER).split();
         tokio::select! {
             () = feed.run(|_| ()) => {}
             _ = store.wait_until_ready() => {}

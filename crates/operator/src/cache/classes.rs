@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use guestcluster_api::class::AppliedClass;
-use guestcluster_api::{GuestCluster, GuestClusterClass, labels, names};
-use guestcluster_planner::class::{self, Admission, tenant_of};
-use guestcluster_shell::NamespacedName;
+use guestcluster_api::class::{AppliedClass, GuestClusterClass};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::{labels, names};
+use guestcluster_planner::fleet::class::{self, Admission, tenant_of};
 use guestcluster_shell::clock::now;
+use guestcluster_shell::store::NamespacedName;
 use kube::ResourceExt;
 use kube::api::ObjectMeta;
 

@@ -12,13 +12,14 @@ use guestcluster_foreign::core::{LauncherPod, SlimService};
 use guestcluster_foreign::kubevirt::{
     InstanceInterface, VirtualMachine, VirtualMachineInstance, VmCondition,
 };
-use guestcluster_planner::credentials::Keys;
-use guestcluster_planner::observed::{
+use guestcluster_placement::Toleration;
+use guestcluster_planner::model::digest::RENDER;
+use guestcluster_planner::model::keys::Keys;
+use guestcluster_planner::model::observed::{
     Launcher, NetworkPolicy, Pause, Secret, Service, Slice, Vm, Vmi,
 };
-use guestcluster_planner::render;
-use guestcluster_planner::site::{Guarantees, Toleration};
-use guestcluster_planner::turns::Turn;
+use guestcluster_planner::model::site::alteration::Guarantees;
+use guestcluster_planner::model::turn::Turn;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::{Resource, ResourceExt};
 
@@ -86,7 +87,7 @@ pub(crate) fn service(object: &SlimService) -> Service {
             .flatten()
             .cloned()
             .collect(),
-        render: object.annotations().get(render::RENDER).cloned(),
+        render: object.annotations().get(RENDER).cloned(),
         selected: (object.spec.selector.as_ref())
             .filter(|_| object.labels().contains_key(labels::MACHINE))
             .map(|_| Vec::new()),
@@ -278,7 +279,7 @@ where
 pub(crate) fn network_policy<K: Resource>(object: &K) -> NetworkPolicy {
     NetworkPolicy {
         meta: meta(object),
-        render: object.annotations().get(render::RENDER).cloned(),
+        render: object.annotations().get(RENDER).cloned(),
     }
 }
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use guestcluster_api::labels;
 use guestcluster_foreign::kubevirt::VirtualMachineInstance;
-use guestcluster_planner::maintenance;
-use guestcluster_planner::n_plus_one::Drains;
-use guestcluster_planner::observed::VolumeAffinity;
-use guestcluster_planner::site::{Eviction, EvictionRules};
-use guestcluster_shell::NamespacedName;
+use guestcluster_placement::VolumeAffinity;
+use guestcluster_planner::fleet::drains::Drains;
+use guestcluster_planner::fleet::maintenance;
+use guestcluster_planner::model::site::eviction::{Eviction, EvictionRules};
+use guestcluster_shell::store::NamespacedName;
 use kube::ResourceExt;
 
 use super::capi_machines::CapiMachines;

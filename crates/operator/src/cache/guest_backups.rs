@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use guestcluster_api::backup::{FILE_ANNOTATION, VELERO_RESTORE};
-use guestcluster_api::{GuestCluster, GuestClusterBackup, labels};
-use guestcluster_planner::backup::{self, BackupState};
-use guestcluster_shell::NamespacedName;
+use guestcluster_api::backup::{FILE_ANNOTATION, GuestClusterBackup, VELERO_RESTORE};
+use guestcluster_api::labels;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::features::backup;
+use guestcluster_planner::model::backup::BackupState;
 use guestcluster_shell::clock::now;
+use guestcluster_shell::store::NamespacedName;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt;

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use guestcluster_api::labels;
 use guestcluster_foreign::snapshot::VolumeSnapshot;
-use guestcluster_planner::volumes::ReclaimPolicy;
-use guestcluster_planner::volumes::snapshots::Snapshot;
-use guestcluster_shell::NamespacedName;
-use guestcluster_shell::store::Store;
+use guestcluster_planner::model::volumes::ReclaimPolicy;
+use guestcluster_planner::model::volumes::snapshots::Snapshot;
+use guestcluster_shell::store::{NamespacedName, Store};
 use kube::{Resource, ResourceExt};
 
 use crate::cache::convert;

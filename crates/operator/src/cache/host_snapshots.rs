@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use guestcluster_capacity::{Host, Usage};
-use guestcluster_planner::cidr::Cidr;
-use guestcluster_planner::observed::Infra;
+use guestcluster_planner::model::cidr::Cidr;
+use guestcluster_planner::model::observed::Infra;
 
 use super::capacity;
 use super::stores::Stores;

@@ -4,9 +4,9 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
 
 use guestcluster_foreign::core::HostNode;
-use guestcluster_planner::cidr::Cidr;
-use guestcluster_planner::observed::Probe;
-use guestcluster_planner::site::{IsolationState, SitePolicy};
+use guestcluster_planner::model::cidr::Cidr;
+use guestcluster_planner::model::isolation::{IsolationState, SitePolicy};
+use guestcluster_planner::model::observed::Probe;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::api::ObjectMeta;
 use kube::{Resource, ResourceExt};

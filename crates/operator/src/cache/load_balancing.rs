@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use guestcluster_foreign::core::HostNode;
-use guestcluster_planner::load_balancers::Limits;
-use guestcluster_planner::site::{LoadBalancing, exposed_ports, requested_addresses};
+use guestcluster_planner::model::load_balancers::limits::Limits;
+use guestcluster_planner::model::site::load_balancing::{
+    LoadBalancing, exposed_ports, requested_addresses,
+};
 use k8s_openapi::api::core::v1::Service;
 use kube::api::{DynamicObject, ObjectMeta};
 use kube::{Resource, ResourceExt};
@@ -184,7 +186,7 @@ pub(crate) fn of_site(stores: &Stores, limits: &Limits) -> Arc<LoadBalancing> {
 
 #[cfg(test)]
 mod tests {
-    use guestcluster_planner::site::REQUESTED_ADDRESS;
+    use guestcluster_planner::model::site::load_balancing::REQUESTED_ADDRESS;
     use rstest::rstest;
     use serde_json::{Value, from_value};
 

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use guestcluster_api::{labels, names};
 use guestcluster_foreign::core::LauncherPod;
 use guestcluster_foreign::kubevirt::VirtualMachineInstance;
-use guestcluster_planner::{Observed, inventory};
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::facts::inventory;
+use guestcluster_planner::model::observed::Observed;
+use guestcluster_shell::store::NamespacedName;
 use kube::{Resource, ResourceExt};
 
 use super::convert;

@@ -2,8 +2,8 @@
 
 use guestcluster_api::labels;
 use guestcluster_foreign::cdi::DataVolume;
-use guestcluster_planner::baking::NodeImage;
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::model::baking::NodeImage;
+use guestcluster_shell::store::NamespacedName;
 use kube::ResourceExt;
 
 use super::convert;

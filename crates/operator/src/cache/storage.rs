@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use guestcluster_planner::observed::Infra;
+use guestcluster_planner::model::observed::Infra;
 use k8s_openapi::api::core::v1::ResourceQuota;
 use kube::{Resource, ResourceExt};
 

@@ -4,10 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use guestcluster_api::autoscaler::{Machine, MachineSet};
-use guestcluster_api::{
-    GuestCluster, GuestClusterBackup, GuestClusterClass, GuestClusterRollout, HostMaintenance,
-    labels,
-};
+use guestcluster_api::backup::GuestClusterBackup;
+use guestcluster_api::class::GuestClusterClass;
+use guestcluster_api::host_maintenance::HostMaintenance;
+use guestcluster_api::labels;
+use guestcluster_api::rollout::GuestClusterRollout;
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_foreign::cdi::{Cdi, DataVolume, StorageProfile};
 use guestcluster_foreign::core::{HostNode, LauncherPod, SlimService, SlimVolume};
 use guestcluster_foreign::gateway::TlsRoute;
@@ -16,12 +18,11 @@ use guestcluster_foreign::kubevirt::{
     VirtualMachineInstanceMigration,
 };
 use guestcluster_foreign::snapshot::VolumeSnapshot;
-use guestcluster_planner::desired::InForce;
-use guestcluster_planner::volumes::missing_gates;
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::model::desired::InForce;
+use guestcluster_planner::model::volumes::missing_gates;
 use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::expectations::Expectations;
-use guestcluster_shell::store::{Store, Unreadable};
+use guestcluster_shell::store::{NamespacedName, Store, Unreadable};
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, Pod, ResourceQuota, Secret};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::scheduling::v1::PriorityClass;

@@ -17,7 +17,7 @@ pub struct SyncGate {
 }
 
 /// Waits until all stores have synced.
-pub async fn wait_for_sync(gates: &[SyncGate]) {
+pub(crate) async fn wait_for_sync(gates: &[SyncGate]) {
     while !gates.iter().all(|gate| gate.store.is_ready()) {
         tokio::time::sleep(SYNC_POLL_INTERVAL).await;
     }

@@ -2,7 +2,7 @@
 
 use guestcluster_api::labels;
 use guestcluster_foreign::core::SlimVolume;
-use guestcluster_planner::volumes::CLONE_TYPE;
+use guestcluster_planner::model::volumes::CLONE_TYPE;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::ServiceCIDR;
 use kube::Resource;

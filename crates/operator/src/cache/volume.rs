@@ -1,9 +1,7 @@
 //! Converts a PersistentVolume's node affinity.
 
 use guestcluster_foreign::core::SlimVolume;
-use guestcluster_planner::observed::{
-    SelectorKey, SelectorOperator, SelectorRequirement, VolumeAffinity,
-};
+use guestcluster_placement::{SelectorKey, SelectorOperator, SelectorRequirement, VolumeAffinity};
 use k8s_openapi::api::core::v1::{NodeSelectorRequirement, NodeSelectorTerm};
 
 /// Returns `None` if the affinity is absent or unsupported.

@@ -9,12 +9,12 @@ mod tests;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use guestcluster_planner::addons::sync;
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::features::addons::sync;
 use guestcluster_shell::backoff::Jitter;
 use guestcluster_shell::health::Health;
 use guestcluster_shell::queue::{Limits, Loop, Queue, Requeue};
 use guestcluster_shell::shutdown::Shutdown;
+use guestcluster_shell::store::NamespacedName;
 
 use crate::error::Error;
 use crate::guest::client_cache::ClientCache;

@@ -8,14 +8,16 @@ mod volumes;
 use std::sync::Arc;
 use std::time::Duration;
 
-use guestcluster_api::backup::{BackupPhase, FILE_ANNOTATION, GuestClusterBackupStatus};
-use guestcluster_api::{GuestCluster, GuestClusterBackup, labels};
-use guestcluster_planner::backup::pod::Pods;
-use guestcluster_planner::backup::{
+use guestcluster_api::backup::{
+    BackupPhase, FILE_ANNOTATION, GuestClusterBackup, GuestClusterBackupStatus,
+};
+use guestcluster_api::labels;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::features::backup::pod::Pods;
+use guestcluster_planner::features::backup::{
     Input, Step, Storage, Task, TaskPod, next_step, record, warning,
 };
-use guestcluster_planner::desired::Settings;
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::model::desired::Settings;
 use guestcluster_shell::apply::{Deleted, Target, Writer};
 use guestcluster_shell::backoff::Jitter;
 use guestcluster_shell::clock::{monotonic, now};
@@ -25,6 +27,7 @@ use guestcluster_shell::expectations::Expectations;
 use guestcluster_shell::health::Health;
 use guestcluster_shell::queue::{Limits, Loop, Queue, Requeue};
 use guestcluster_shell::shutdown::Shutdown;
+use guestcluster_shell::store::NamespacedName;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{Patch, PatchParams, PropagationPolicy};
 use kube::{Api, ResourceExt};

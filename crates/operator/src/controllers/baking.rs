@@ -9,17 +9,17 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use guestcluster_api::GuestCluster;
-use guestcluster_planner::Blocker;
-use guestcluster_planner::baking::{self, Bake, BakeKey, Retention, Write};
-use guestcluster_planner::desired::Settings;
-use guestcluster_shell::NamespacedName;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::fleet::baking::{self, Bake, BakeKey, Retention, Write};
+use guestcluster_planner::model::action::Blocker;
+use guestcluster_planner::model::desired::Settings;
 use guestcluster_shell::backoff::Jitter;
 use guestcluster_shell::clock::{monotonic, now};
 use guestcluster_shell::expectations::Expectations;
 use guestcluster_shell::health::Health;
 use guestcluster_shell::queue::{Limits, Loop, Queue, Requeue};
 use guestcluster_shell::shutdown::Shutdown;
+use guestcluster_shell::store::NamespacedName;
 use tracing::warn;
 
 use crate::cache::storage::storage;

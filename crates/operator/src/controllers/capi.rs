@@ -22,15 +22,16 @@ mod user_data;
 use std::sync::Arc;
 use std::time::Duration;
 
-use guestcluster_api::HostMaintenance;
-use guestcluster_bridge::serve::{self, Observed, Plan, Schema};
+use guestcluster_api::host_maintenance::HostMaintenance;
+use guestcluster_bridge::serve;
+use guestcluster_bridge::serve::action::Plan;
+use guestcluster_bridge::serve::observed::{Observed, Schema};
 use guestcluster_foreign::core::HostNode;
-use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::{StatusWrite, Writer};
 use guestcluster_shell::clock::{monotonic, now};
 use guestcluster_shell::expectations::Expectations;
 use guestcluster_shell::queue::{Queue, Requeue};
-use guestcluster_shell::store::Store;
+use guestcluster_shell::store::{NamespacedName, Store};
 use k8s_openapi::api::scheduling::v1::PriorityClass;
 use k8s_openapi::jiff::Timestamp;
 use kube::core::PartialObjectMeta;
@@ -39,8 +40,7 @@ use serde::Serialize;
 use tracing::{debug, info};
 
 use crate::cache::capi_stores::{Queues, Stores};
-use crate::cache::stores::Stores as SiteStores;
-use crate::cache::stores::{STALE_CACHE_RETRY, is_behind};
+use crate::cache::stores::{STALE_CACHE_RETRY, Stores as SiteStores, is_behind};
 use crate::capk_detection::CapkDetector;
 use crate::error::Error;
 use crate::infra_api::Namespaced;
@@ -50,8 +50,7 @@ use crate::writes::leader::Leader;
 use external_infra::ExternalClusters;
 use guest_clients::GuestClients;
 use infra_cluster::InfraCluster;
-pub(crate) use provider::require_crds;
-pub(crate) use provider::{Provider, run};
+pub(crate) use provider::{Provider, require_crds, run};
 use state::{ClusterState, ClusterStates, PendingStatus};
 
 /// How long a guest probe result is reused.
@@ -65,7 +64,7 @@ const STATUS_DELAY: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Site {
     pub(crate) stores: SiteStores,
-    pub(crate) limits: guestcluster_planner::load_balancers::Limits,
+    pub(crate) limits: guestcluster_planner::model::load_balancers::limits::Limits,
 }
 
 /// State shared by all reconciles.

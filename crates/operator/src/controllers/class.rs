@@ -4,8 +4,7 @@ mod rollout;
 
 use std::time::Duration;
 
-use guestcluster_planner::class::class_status;
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::fleet::class::class_status;
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::backoff::Jitter;
 use guestcluster_shell::clock::now;
@@ -14,6 +13,7 @@ use guestcluster_shell::expectations::Expectations;
 use guestcluster_shell::health::Health;
 use guestcluster_shell::queue::{Limits, Loop, Queue, Requeue};
 use guestcluster_shell::shutdown::Shutdown;
+use guestcluster_shell::store::NamespacedName;
 use kube::Api;
 
 use crate::cache::stores::{STALE_CACHE_RETRY, Stores, is_behind};

@@ -35,12 +35,16 @@ mod volumes;
 
 use std::time::Duration;
 
-use guestcluster_api::GuestClusterStatus;
-use guestcluster_planner::desired::{Identity, InForce, SpecErrors, promote};
-use guestcluster_planner::{Desired, Observed, Plan, plan, plan_for_invalid_spec, report};
-use guestcluster_shell::NamespacedName;
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_planner::lifecycle::promotion::promote;
+use guestcluster_planner::model::action::Plan;
+use guestcluster_planner::model::desired::{Desired, Identity, InForce, SpecErrors};
+use guestcluster_planner::model::observed::Observed;
+use guestcluster_planner::plan::{plan, plan_for_invalid_spec};
+use guestcluster_planner::report;
 use guestcluster_shell::clock::{Instant, monotonic, now};
 use guestcluster_shell::queue::Requeue;
+use guestcluster_shell::store::NamespacedName;
 use tracing::{debug, info};
 
 use crate::cache::architecture;
@@ -155,11 +159,12 @@ impl Controller {
         };
         drop(previous);
         // Only the actions of a restore read the hosts.
-        if !plan
-            .actions
-            .iter()
-            .any(|action| matches!(action, guestcluster_planner::Action::Restore(_)))
-        {
+        if !plan.actions.iter().any(|action| {
+            matches!(
+                action,
+                guestcluster_planner::model::action::Action::Restore(_)
+            )
+        }) {
             snapshots.take_back(loan, &mut observed.infra);
         }
         let run = Reconcile {
@@ -267,8 +272,8 @@ fn requeue(run: &Reconcile<'_>, execution: &Execution) -> Requeue {
         return Requeue::After(Duration::ZERO);
     }
     match &run.plan.requeue {
-        guestcluster_planner::Requeue::OnChange => Requeue::OnChange,
-        guestcluster_planner::Requeue::At(at, _) => {
+        guestcluster_planner::model::action::Requeue::OnChange => Requeue::OnChange,
+        guestcluster_planner::model::action::Requeue::At(at, _) => {
             let wait = Duration::try_from(*at - run.now).unwrap_or(Duration::ZERO);
             Requeue::After(jitter(wait, &run.scope.desired.identity.uid))
         }
@@ -304,7 +309,7 @@ fn is_settled(plan: &Plan, requeue: Requeue) -> bool {
     let is_held = plan
         .holds
         .iter()
-        .any(|h| h.reason != guestcluster_api::Reason::AwaitingWindow);
+        .any(|h| h.reason != guestcluster_api::conditions::Reason::AwaitingWindow);
     plan.actions.is_empty() && !is_held && is_idle
 }
 
@@ -358,7 +363,7 @@ mod tests {
         ));
         assert!(!is_settled(&plan, Requeue::After(Duration::from_secs(1))));
         let busy = Plan {
-            actions: vec![guestcluster_planner::Action::AddFinalizer],
+            actions: vec![guestcluster_planner::model::action::Action::AddFinalizer],
             ..Plan::default()
         };
         assert!(!is_settled(&busy, Requeue::OnChange));

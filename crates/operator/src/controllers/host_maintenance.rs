@@ -14,18 +14,18 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use guestcluster_api::host_maintenance::{
-    HostMaintenanceStatus, MaintenanceCondition, MaintenancePhase,
+    HostMaintenance, HostMaintenanceStatus, MaintenanceCondition, MaintenancePhase,
 };
-use guestcluster_api::{HostMaintenance, labels};
+use guestcluster_api::labels;
 use guestcluster_foreign::core::HostNode;
-use guestcluster_planner::maintenance::{self, Action, Plan, Request};
-use guestcluster_planner::n_plus_one::Feasibility;
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::fleet::maintenance::{self, Action, Plan, Request};
+use guestcluster_planner::model::n_plus_one::Feasibility;
 use guestcluster_shell::apply::{StatusWrite, Writer};
 use guestcluster_shell::clock::{monotonic, now};
 use guestcluster_shell::events::{EventRecord, Events, Severity};
 use guestcluster_shell::expectations::Expectations;
 use guestcluster_shell::queue::Requeue;
+use guestcluster_shell::store::NamespacedName;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Client, ResourceExt};
@@ -89,7 +89,7 @@ impl Controller {
     ///
     /// # Errors
     /// If a write fails or the leader Lease is about to expire.
-    pub async fn reconcile(&self, key: &NamespacedName) -> Result<Requeue, Error> {
+    pub(crate) async fn reconcile(&self, key: &NamespacedName) -> Result<Requeue, Error> {
         let Some(object) = self.stores.maintenances.get(key) else {
             self.expectations.forget(key);
             self.asked.forget(key);

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use guestcluster_api::names;
-use guestcluster_planner::action::CaKind;
-use guestcluster_planner::observed::{Meta, Observed};
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::model::action::CaKind;
+use guestcluster_planner::model::observed::{Meta, Observed};
+use guestcluster_shell::store::NamespacedName;
 
 use super::client_cache::ClientKey;
 use super::etcd::{CLIENT_PORT, MemberEndpoint};

@@ -29,8 +29,8 @@ use std::time::Duration;
 use futures::TryFutureExt as _;
 use guestcluster_api::labels;
 use guestcluster_pki::{BOOTSTRAP_TOKEN_NAMESPACE, BOOTSTRAP_TOKEN_SECRET_TYPE, BootstrapToken};
-use guestcluster_planner::observed::{Guest, GuestNode, GuestPod, Probe};
-use guestcluster_planner::render;
+use guestcluster_planner::model::digest::RENDER;
+use guestcluster_planner::model::observed::{Guest, GuestNode, GuestPod, Probe};
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::clock::monotonic;
 use http::Request;
@@ -72,7 +72,7 @@ pub struct GuestApi<'a> {
 }
 
 /// Retry interval for denied evictions, as in kubectl.
-pub const EVICTION_RETRY: Duration = Duration::from_secs(5);
+pub(crate) const EVICTION_RETRY: Duration = Duration::from_secs(5);
 
 /// The source of a guest client.
 pub enum Connection<'a> {
@@ -122,7 +122,7 @@ impl GuestApi<'_> {
     }
 
     /// Reads the state needed to drain Nodes.
-    pub async fn probe_drains(&self, filter: &NodeFilter) -> Result<Drains, Error> {
+    pub(crate) async fn probe_drains(&self, filter: &NodeFilter) -> Result<Drains, Error> {
         with_probe_timeout(Box::pin(self.read_drains(filter))).await
     }
 
@@ -135,7 +135,12 @@ impl GuestApi<'_> {
     }
 
     /// Sets a Node's `spec.providerID`, which is immutable once set.
-    pub async fn set_provider_id(&self, name: &str, uid: &str, id: &str) -> Result<(), Error> {
+    pub(crate) async fn set_provider_id(
+        &self,
+        name: &str,
+        uid: &str,
+        id: &str,
+    ) -> Result<(), Error> {
         let api = Api::<SlimNode>::all(self.client().await?);
         let patch = json!([
             { "op": "test", "path": "/metadata/uid", "value": uid },
@@ -146,7 +151,7 @@ impl GuestApi<'_> {
     }
 
     /// Returns whether `kubeadm init` has finished, or `false` if the guest is unreachable.
-    pub async fn has_finished_init(&self) -> bool {
+    pub(crate) async fn has_finished_init(&self) -> bool {
         let Ok(client) = self.client().await else {
             return false;
         };
@@ -155,7 +160,7 @@ impl GuestApi<'_> {
     }
 
     /// Returns whether CoreDNS has its Service, which `kubeadm init` creates last if it skips kube-proxy.
-    pub async fn has_dns_service(&self) -> bool {
+    pub(crate) async fn has_dns_service(&self) -> bool {
         let Ok(client) = self.client().await else {
             return false;
         };
@@ -240,7 +245,7 @@ impl GuestApi<'_> {
         let daemon_set = self
             .daemon_set(client, CNI_NAMESPACE, CNI_DAEMON_SET)
             .await?;
-        Ok(daemon_set.and_then(|found| found.annotations().get(render::RENDER).cloned()))
+        Ok(daemon_set.and_then(|found| found.annotations().get(RENDER).cloned()))
     }
 
     async fn daemon_set(
@@ -254,7 +259,7 @@ impl GuestApi<'_> {
     }
 
     /// Creates a machine's bootstrap token, valid until `expires` (Unix seconds).
-    pub async fn create_token(
+    pub(crate) async fn create_token(
         &self,
         token: &BootstrapToken,
         machine: &str,
@@ -277,7 +282,7 @@ impl GuestApi<'_> {
     }
 
     /// Extends a token until `expires` (Unix seconds).
-    pub async fn extend_token(&self, id: &str, expires: i64) -> Result<(), Error> {
+    pub(crate) async fn extend_token(&self, id: &str, expires: i64) -> Result<(), Error> {
         let expiration = BootstrapToken::expiration(expires).map_err(Error::Minting)?;
         let expiration = json!(ByteString(expiration.into_bytes()));
         let patch = json!([{ "op": "replace", "path": "/data/expiration", "value": expiration }]);
@@ -288,7 +293,7 @@ impl GuestApi<'_> {
     }
 
     /// Deletes a token. Succeeds if it does not exist.
-    pub async fn delete_token(&self, id: &str) -> Result<(), Error> {
+    pub(crate) async fn delete_token(&self, id: &str) -> Result<(), Error> {
         let name = format!("{TOKEN_PREFIX}{id}");
         let api = self.token_api().await?;
         // Token names are random and never reused, so no precondition is needed.
@@ -306,7 +311,7 @@ impl GuestApi<'_> {
     }
 
     /// Sets or removes Node labels, and optionally adds the control-plane taint.
-    pub async fn label_node(
+    pub(crate) async fn label_node(
         &self,
         name: &str,
         labels: &BTreeMap<String, Option<String>>,

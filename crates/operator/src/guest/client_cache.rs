@@ -20,9 +20,9 @@ use guestcluster_pki::{
     Certificate, CertificateAuthority, ClientCredentials, ClientProfile, OPERATOR_LIFETIME,
     Validity,
 };
-use guestcluster_planner::action::CaKind;
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::model::action::CaKind;
 use guestcluster_shell::clock::{Instant, monotonic, now};
+use guestcluster_shell::store::NamespacedName;
 use http_body_util::Limited;
 use kube::client::DynBody;
 use kube::config::AuthInfo;

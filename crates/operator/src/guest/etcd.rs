@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use guestcluster_foreign::etcd::{STATUS_PATH, Status, integer};
-use guestcluster_planner::observed::{AlarmKind, Etcd, EtcdAlarm, EtcdMember, Probe};
+use guestcluster_planner::model::observed::{AlarmKind, Etcd, EtcdAlarm, EtcdMember, Probe};
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::error::Error as CallError;
 use http::Request;

@@ -4,9 +4,9 @@ mod webhooks;
 
 use std::time::Duration;
 
-use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::{Instant, monotonic};
 use guestcluster_shell::queue::Queue;
+use guestcluster_shell::store::NamespacedName;
 use http::{Method, Request, Response, StatusCode};
 use kube::Client;
 use kube::client::Body;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use guestcluster_api::status::{AddonPhase, AddonStatus};
-use guestcluster_planner::addons::{Addon, Request};
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::model::addons::{Addon, Request};
 use guestcluster_shell::queue::Queue;
+use guestcluster_shell::store::NamespacedName;
 
 use crate::error::Error;
 use crate::guest::client_cache::ClientKey;

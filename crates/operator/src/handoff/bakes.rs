@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use guestcluster_api::GuestCluster;
-use guestcluster_planner::Blocker;
-use guestcluster_planner::baking::{BakeKey, baked_specs};
-use guestcluster_shell::NamespacedName;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::fleet::baking::BakeKey;
+use guestcluster_planner::model::action::Blocker;
+use guestcluster_planner::model::baking::baked_specs;
 use guestcluster_shell::queue::Queue;
+use guestcluster_shell::store::NamespacedName;
 
 /// Every status write of a guest enqueues the controller.
 const DEBOUNCE: Duration = Duration::from_millis(300);

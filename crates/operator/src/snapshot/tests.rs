@@ -3,8 +3,9 @@
 use std::convert::Infallible;
 
 use guestcluster_api::status::{GuestClusterStatus, MachineStatus};
-use guestcluster_planner::n_plus_one::Feasibility;
-use guestcluster_planner::render::{template_hash, virtual_machine};
+use guestcluster_planner::facts::n_plus_one;
+use guestcluster_planner::manifests::{template_hash, virtual_machine};
+use guestcluster_planner::model::n_plus_one::Feasibility;
 use kube::client::Body;
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -12,7 +13,7 @@ use serde_json::{Value, json};
 use super::*;
 
 fn guest() -> GuestCluster {
-    let mut guest = guestcluster_testkit::cluster("g").build();
+    let mut guest = guestcluster_testkit::build::cluster("g").build();
     let mut status = GuestClusterStatus::default();
     status.control_plane.machines.push(MachineStatus {
         name: "g-cp-1".to_owned(),
@@ -82,16 +83,13 @@ async fn a_preview_sees_the_hosts_and_what_the_guest_holds() {
 #[tokio::test]
 async fn only_hosts_of_the_same_architecture_are_spare(#[case] spare: &str, #[case] fits: bool) {
     let snapshot = snapshot(spare).await;
-    let result = &snapshot
-        .fleet
-        .analyze(&snapshot.hosts, &snapshot.usage)
-        .hosts["a"];
+    let result = &n_plus_one::analyze(&snapshot.fleet, &snapshot.hosts, &snapshot.usage).hosts["a"];
     assert_eq!(*result == Feasibility::Fits, fits, "{result:?}");
 }
 
 #[tokio::test]
 async fn new_guest_gets_the_default_architecture_and_the_same_vms() {
-    let guest = guestcluster_testkit::cluster("new").build();
+    let guest = guestcluster_testkit::build::cluster("new").build();
     let mut desired = Desired::parse(&guest, &Settings::default()).unwrap();
     let rendered = |desired: &Desired| {
         let pool = &desired.pools[0];

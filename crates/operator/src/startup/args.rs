@@ -1,15 +1,15 @@
 //! Command-line arguments.
 
-pub mod csi;
-pub mod proxy;
+pub(crate) mod csi;
+pub(crate) mod proxy;
 
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use clap::{ArgAction, Parser, ValueEnum};
-use guestcluster_planner::cidr::Cidr;
-use guestcluster_planner::load_balancers::Limits;
+use guestcluster_planner::model::cidr::Cidr;
+use guestcluster_planner::model::load_balancers::limits::Limits;
 use k8s_openapi::jiff::SignedDuration;
 
 /// Runs Kubernetes clusters on KubeVirt VMs, as described by GuestCluster objects.
@@ -83,11 +83,11 @@ pub struct Args {
 
     /// Tolerations, node selector and labels of the Pods beside the VMs: the chart value `helperPods`, as JSON.
     #[arg(long, value_name = "JSON", default_value = "{}")]
-    pub helper_pods: guestcluster_planner::site::HelperPods,
+    pub helper_pods: guestcluster_planner::model::site::helper_pods::HelperPods,
 
     /// Whether guests are isolated, and the exceptions for all of them: the chart value `isolation`, as JSON.
     #[arg(long, value_name = "JSON", default_value = "{}")]
-    pub isolation: guestcluster_planner::site::IsolationSettings,
+    pub isolation: guestcluster_planner::model::isolation::IsolationSettings,
 
     /// Listen address for /healthz, /readyz and /metrics.
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:8081")]
@@ -144,7 +144,7 @@ pub struct Args {
 
     /// How node images are baked: the chart value `nodeImages`, as JSON.
     #[arg(long, value_name = "JSON", default_value = "{}")]
-    pub node_images: guestcluster_planner::baking::BakeSettings,
+    pub node_images: guestcluster_planner::model::baking::BakeSettings,
 
     /// The proxy of backup and restore Pods.
     #[command(flatten)]
@@ -156,7 +156,7 @@ pub struct Args {
 
     /// Gateway through which guests may serve their API, as `<cluster>.<namespace>.DOMAIN`. Repeatable.
     #[arg(long = "gateway", value_name = "NAMESPACE/NAME=DOMAIN")]
-    pub gateways: Vec<guestcluster_planner::gateway::Gateway>,
+    pub gateways: Vec<guestcluster_planner::model::gateway::Gateway>,
 
     /// Repository of the Cluster Autoscaler's images. Defaults to upstream's.
     #[arg(long, value_name = "REPOSITORY")]

@@ -5,12 +5,13 @@ mod upkeep;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use guestcluster_api::spec::Profile;
-use guestcluster_api::{ConditionType, GuestCluster, labels};
-use guestcluster_planner::inventory::{self, Objects};
-use guestcluster_shell::NamespacedName;
+use guestcluster_api::conditions::ConditionType;
+use guestcluster_api::labels;
+use guestcluster_api::spec::{GuestCluster, Profile};
+use guestcluster_planner::facts::inventory::{self, Objects};
 use guestcluster_shell::metrics::{Metrics, Sink};
 use guestcluster_shell::queue::Queue;
+use guestcluster_shell::store::NamespacedName;
 use kube::ResourceExt;
 
 use crate::cache::stores::Stores;

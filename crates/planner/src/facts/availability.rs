@@ -217,10 +217,9 @@ pub(crate) fn held_since(
             match eviction {
                 Eviction::Drain | Eviction::DrainTaint => true,
                 // The next window starts a new wait.
-                Eviction::Update => plan
-                    .holds
-                    .iter()
-                    .all(|hold| hold.reason != guestcluster_api::Reason::EvictionDeclined),
+                Eviction::Update => plan.holds.iter().all(|hold| {
+                    hold.reason != guestcluster_api::conditions::Reason::EvictionDeclined
+                }),
                 Eviction::Rebalancing => false,
             }
         }) || observed.infra.emptied.contains_key(machine.host()?);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::Role;
 
 use super::Context;

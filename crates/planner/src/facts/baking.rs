@@ -1,6 +1,6 @@
 //! Determines what waits for a baked image.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::model::action::Blocker;

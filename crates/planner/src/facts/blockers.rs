@@ -1,7 +1,8 @@
 //! Determines what prevents a new machine from being created or from joining.
 
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::Role;
-use guestcluster_api::{Reason, names};
+use guestcluster_api::names;
 
 use super::machines::MachineView;
 use super::networks::{allocation, checks};

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::names;
 use guestcluster_api::spec::{CapacityPolicy, CapacityScope};
-use guestcluster_api::{Reason, names};
 use guestcluster_capacity::Host;
 use guestcluster_placement::Rollout;
 
 use super::machines::MachineView;
-use super::n_plus_one::{self, guest_name, machine_builder};
-use super::{Context, count, scheduling, spread};
+use super::n_plus_one::fleet::{guest_name, machine_builder};
+use super::{Context, count, n_plus_one, scheduling, spread};
 use crate::model::desired::Pool;
 use crate::model::n_plus_one::{
     Feasibility, Fleet, FleetMachine, Loss, shortfall_message, zone_label,

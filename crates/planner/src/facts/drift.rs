@@ -1,7 +1,8 @@
 //! The objects that are checked for drift, what each must contain, and which repairs are due.
 
+use guestcluster_api::names;
 use guestcluster_api::spec::Cni;
-use guestcluster_api::{GuestClusterStatus, names};
+use guestcluster_api::status::GuestClusterStatus;
 use serde_json::{Value, json};
 
 use super::{Context, endpoint};
@@ -105,7 +106,7 @@ fn mirrors(
 }
 
 /// Returns the fields that the object must have, or `None` if the spec no longer describes it.
-pub(crate) fn manifest(object: &Managed, desired: &Desired, observed: &Observed) -> Option<Value> {
+pub fn manifest(object: &Managed, desired: &Desired, observed: &Observed) -> Option<Value> {
     let kubeconfig = names::secrets::kubeconfig(&desired.identity.name);
     let metadata = json!({ "name": kubeconfig, "namespace": desired.identity.namespace });
     let system = |name: &str| json!({ "name": name, "namespace": "kube-system" });
@@ -143,7 +144,7 @@ pub(crate) fn manifest(object: &Managed, desired: &Desired, observed: &Observed)
 }
 
 /// Renders the object if a server-side apply in the infrastructure cluster repairs it.
-pub(crate) fn applied(object: &Managed, desired: &Desired, observed: &Observed) -> Option<Object> {
+pub fn applied(object: &Managed, desired: &Desired, observed: &Observed) -> Option<Object> {
     let pool = |name: &str| desired.pool(observed.services.get(name)?.meta.pool.as_ref()?);
     Some(match object {
         Managed::Endpoint => {
@@ -151,7 +152,7 @@ pub(crate) fn applied(object: &Managed, desired: &Desired, observed: &Observed) 
         }
         Managed::Csi(kind) => controller::object(desired, observed, *kind)?,
         Managed::MigrationPolicy => manifests::migration_policy(desired),
-        Managed::NetworkPolicy => manifests::network_policy(desired, observed)?,
+        Managed::NetworkPolicy => manifests::network_policy::network_policy(desired, observed)?,
         Managed::Mirror(name) => {
             mirrors::manifests(desired, observed).find(|mirror| mirror.name == *name)?
         }
@@ -176,7 +177,7 @@ fn current_csi_objects<'a>(
 }
 
 fn current_network_policy<'a>(desired: &Desired, observed: &'a Observed) -> Option<&'a Meta> {
-    let manifest = manifests::network_policy(desired, observed)?;
+    let manifest = manifests::network_policy::network_policy(desired, observed)?;
     let policy = observed.network_policies.get(&manifest.name)?;
     policy.was_applied_from(&manifest).then_some(&policy.meta)
 }

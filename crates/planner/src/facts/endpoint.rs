@@ -11,9 +11,9 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::labels::Role;
 use guestcluster_api::restore::RestorePhase;
+use guestcluster_api::status::GuestClusterStatus;
 
 use super::Context;
 use super::machines::MachineView;

@@ -1,6 +1,6 @@
 //! Determines whether etcd's alarms, quota or version block changes to the guest.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::Role;
 use semver::Version;
 

@@ -1,6 +1,6 @@
 //! Determines whether a pool's root disks can be cloned.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_capacity::Host;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 

@@ -3,8 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::GuestClusterStatus;
-use guestcluster_api::status::AddressChange;
+use guestcluster_api::status::{AddressChange, GuestClusterStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 

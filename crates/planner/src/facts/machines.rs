@@ -130,12 +130,12 @@ impl MachineView<'_> {
 
     /// Returns whether bootstrap is complete: the user-data is scrubbed, or the machine was
     /// adopted.
-    pub fn is_bootstrapped(&self) -> bool {
+    pub(crate) fn is_bootstrapped(&self) -> bool {
         self.adopted || self.user_data.is_some_and(|secret| secret.scrubbed)
     }
 
     /// Returns whether an earlier reconcile saw the machine joined.
-    pub fn joined_before(&self) -> bool {
+    pub(crate) fn joined_before(&self) -> bool {
         self.is_bootstrapped() || self.was_in(&[Phase::Joined, Phase::Ready, Phase::Unhealthy])
     }
 
@@ -163,13 +163,13 @@ impl MachineView<'_> {
     }
 
     /// Returns whether the machine is an etcd voter.
-    pub fn votes(&self) -> bool {
+    pub(crate) fn votes(&self) -> bool {
         self.member
             .is_some_and(|member| !member.learner && !member.name.is_empty())
     }
 
     /// Returns the machine's etcd peer IP, which is that of its address Service.
-    pub fn peer_address(&self) -> Option<&str> {
+    pub(crate) fn peer_address(&self) -> Option<&str> {
         let url = self.member?.peer_urls.first()?;
         url.strip_prefix("https://")?.strip_suffix(":2380")
     }
@@ -181,7 +181,7 @@ impl MachineView<'_> {
 
     /// Returns whether bootstrap failed. A restart alone is not a failure, as it may have happened
     /// before bootstrap began.
-    pub fn boot_failed(&self) -> bool {
+    pub(crate) fn boot_failed(&self) -> bool {
         if self.is_marked_failed() {
             return true;
         }
@@ -217,12 +217,12 @@ impl MachineView<'_> {
     }
 
     /// Returns whether the root disk was deleted. It is always created before the user-data.
-    pub fn has_lost_disk(&self) -> bool {
+    pub(crate) fn has_lost_disk(&self) -> bool {
         self.user_data.is_some() && self.root_disk.is_none_or(|disk| disk.meta.deleting)
     }
 
     /// Returns whether status records a failed bootstrap and the machine has not joined since.
-    pub fn is_marked_failed(&self) -> bool {
+    pub(crate) fn is_marked_failed(&self) -> bool {
         let recorded = self.was_in(&[Phase::Failed, Phase::Leaving]);
         recorded && !self.is_bootstrapped() && !self.has_joined()
     }
@@ -257,14 +257,14 @@ impl MachineView<'_> {
     }
 
     /// Returns the removal reason recorded in status.
-    pub fn removal_reason(&self) -> Option<DisruptionReason> {
+    pub(crate) fn removal_reason(&self) -> Option<DisruptionReason> {
         let recorded = self.previous.and_then(|p| p.leaving.as_deref());
         recorded.and_then(DisruptionReason::parse)
     }
 
     /// Returns whether the operator is removing the machine. A user deleting its objects does not
     /// count.
-    pub fn is_leaving(&self) -> bool {
+    pub(crate) fn is_leaving(&self) -> bool {
         let decided = self.is_marked_failed() || self.removal_reason().is_some();
         decided && self.is_released() && self.vm.is_none_or(|vm| vm.meta.deleting)
     }

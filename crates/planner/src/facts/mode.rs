@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::labels::Role;
 use guestcluster_api::operations::{Power, Signals};
 use guestcluster_api::restore::Edit;
+use guestcluster_api::status::GuestClusterStatus;
 
 use super::machines::MachineView;
 use crate::model::desired::Desired;

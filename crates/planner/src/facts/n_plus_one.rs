@@ -6,6 +6,5 @@
 pub(crate) mod analyze;
 pub(crate) mod fleet;
 
-pub(crate) use analyze::analyze;
-pub(crate) use fleet::{add_guest, guest_name, machine_builder, tenant};
-pub use fleet::{machines, unscheduled_machine};
+pub use analyze::analyze;
+pub use fleet::{add_guest, machines, unscheduled_machine};

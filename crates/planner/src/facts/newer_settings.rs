@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use guestcluster_api::status::NewerSettings;
-use guestcluster_api::{GuestClusterStatus, labels, names};
+use guestcluster_api::status::{GuestClusterStatus, NewerSettings};
+use guestcluster_api::{labels, names};
 use serde_json::{Value, json};
 
 use super::Context;

@@ -6,8 +6,10 @@ mod site;
 
 use std::ops::RangeInclusive;
 
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::labels;
 use guestcluster_api::spec::Cni;
-use guestcluster_api::{GuestClusterStatus, Reason, labels};
+use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_placement::{Refusal, refusal};
 
 use crate::manifests;
@@ -323,7 +325,7 @@ fn storage_classes(desired: &Desired, observed: &Observed) -> Option<PreflightIs
 }
 
 /// Returns the hosts that cannot run a machine of `pool`, each with the reason.
-pub fn host_refusals<'a>(pool: &Pool, observed: &'a Observed) -> Vec<(&'a str, Refusal)> {
+pub(crate) fn host_refusals<'a>(pool: &Pool, observed: &'a Observed) -> Vec<(&'a str, Refusal)> {
     let refused = |host: &'a guestcluster_capacity::Host| {
         Some((host.name.as_str(), refusal(host, &pool.requirements)?))
     };

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::GuestCluster;
-use guestcluster_api::spec::Security;
+use guestcluster_api::spec::{GuestCluster, Security};
 
 use crate::model::observed::{Secret, Service};
 

@@ -1,6 +1,6 @@
 //! What a restore means for machines and conditions.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 
 use super::machines::MachineView;
 use super::verdict::{Facts, Verdict, blocked_by};

@@ -1,6 +1,6 @@
 //! Determines what a candidate waits for.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 
 use super::backup;
 use super::images::Images;

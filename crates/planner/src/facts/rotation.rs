@@ -1,7 +1,8 @@
 //! The generations of CAs and keys in use, and what is outdated.
 
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::{self, Role};
-use guestcluster_api::{Reason, names};
+use guestcluster_api::names;
 use serde_json::{Value, json};
 
 use super::Context;

@@ -73,7 +73,10 @@ pub(crate) fn tenant_hosts<'a>(
     desired: &Desired,
     observed: &'a Observed,
 ) -> impl Iterator<Item = &'a String> {
-    let (guest, tenant) = (n_plus_one::guest_name(desired), n_plus_one::tenant(desired));
+    let (guest, tenant) = (
+        n_plus_one::fleet::guest_name(desired),
+        n_plus_one::fleet::tenant(desired),
+    );
     let fleet = observed.fleet.iter().flat_map(|view| &view.fleet.machines);
     let others = fleet.filter(move |m| m.tenant == tenant && m.guest != guest);
     let own = observed.infra.holdings.iter().map(|held| &held.host);

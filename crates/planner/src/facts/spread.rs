@@ -5,7 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use guestcluster_api::{Reason, labels, names};
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::{labels, names};
 use guestcluster_capacity::Host;
 use guestcluster_placement::{Requirements, Rollout, refusal};
 use serde_json::json;

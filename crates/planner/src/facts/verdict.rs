@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::{GuestClusterStatus, Reason};
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::status::GuestClusterStatus;
 use k8s_openapi::jiff::Timestamp;
 
 use super::machines::MachineView;

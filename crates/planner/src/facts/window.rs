@@ -6,8 +6,9 @@
 
 use std::collections::BTreeMap;
 
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::Role;
-use guestcluster_api::{Reason, names};
+use guestcluster_api::names;
 use k8s_openapi::jiff::SignedDuration;
 
 use super::machines::{MachineView, Phase};

@@ -3,26 +3,24 @@
 //! A plan only requests add-ons. A separate controller syncs them, so that no step waits for one.
 
 pub(crate) mod condition;
-pub(crate) mod guest_objects;
-pub(crate) mod inventory;
-pub(crate) mod manifest;
+pub mod guest_objects;
+pub mod inventory;
+pub mod manifest;
 mod owners;
-pub(crate) mod readiness;
+pub mod readiness;
 mod refusal;
-pub(crate) mod sync;
+pub mod sync;
 
-use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::labels::Role;
 use guestcluster_api::spec::Cni;
-use guestcluster_api::status::{AddonPhase, AddonStatus};
+use guestcluster_api::status::{AddonPhase, AddonStatus, GuestClusterStatus};
 use serde_json::{Value, json};
 
 use crate::facts::Context;
 use crate::facts::machines::MachineView;
 use crate::lifecycle::{Flow, PlanBuilder};
 use crate::manifests::csi::guest;
-use crate::manifests::security;
-use crate::manifests::{autoscaler, flannel, mtu};
+use crate::manifests::{autoscaler, flannel, mtu, security};
 use crate::model::addons::{Addon, Request, Source, Variables};
 use crate::model::desired::Desired;
 use crate::model::digest::digest;
@@ -31,7 +29,7 @@ use crate::model::observed::Observed;
 use crate::model::version::parse_version;
 
 /// Removed add-ons that status lists. Any one of them keeps the pruning going.
-pub const MAX_REMOVED: usize = 32;
+pub(crate) const MAX_REMOVED: usize = 32;
 /// Prefix of the names of the operator's own add-ons.
 const BUILT_IN: &str = "builtin.";
 

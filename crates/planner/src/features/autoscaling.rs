@@ -9,9 +9,9 @@ pub(crate) mod decide;
 mod publish;
 mod size;
 
-use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::autoscaler::AutoscalingStatus;
 use guestcluster_api::operations::{Activity, Mode};
+use guestcluster_api::status::GuestClusterStatus;
 
 use crate::model::action::{Action, Plan};
 use crate::model::autoscaling::recorded;

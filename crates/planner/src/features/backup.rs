@@ -9,19 +9,19 @@
 pub(crate) mod condition;
 mod health;
 mod history;
-pub(crate) mod pod;
+pub mod pod;
 mod policy;
 mod storage;
 mod task;
 pub(crate) mod upgrade;
-pub(crate) mod volumes;
+pub mod volumes;
 
 use guestcluster_api::backup::{
-    BackupLocation, BackupPhase, BackupPolicy, FILE_ANNOTATION, FILE_SUFFIX,
+    BackupLocation, BackupPhase, BackupPolicy, FILE_ANNOTATION, FILE_SUFFIX, GuestClusterBackup,
     GuestClusterBackupStatus, VolumeSnapshots,
 };
 use guestcluster_api::operations::{Activity, Mode, Signals};
-use guestcluster_api::{GuestCluster, GuestClusterBackup};
+use guestcluster_api::spec::GuestCluster;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;

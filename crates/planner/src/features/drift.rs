@@ -9,7 +9,7 @@ pub(crate) mod decide;
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::GuestClusterStatus;
+use guestcluster_api::status::GuestClusterStatus;
 
 use crate::model::drift::State;
 use crate::model::observed::Observed;

@@ -5,8 +5,7 @@
 
 pub(crate) mod condition;
 
-use guestcluster_api::GuestClusterStatus;
-use guestcluster_api::status::MtuStatus;
+use guestcluster_api::status::{GuestClusterStatus, MtuStatus};
 
 use crate::model::desired::Desired;
 use crate::model::mtu::VXLAN_OVERHEAD;

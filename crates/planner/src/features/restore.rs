@@ -3,12 +3,13 @@
 pub(crate) mod condition;
 pub(crate) mod decide;
 mod quota;
-pub(crate) mod server;
+pub mod server;
 
 use std::borrow::Cow;
 
+use guestcluster_api::names;
 use guestcluster_api::restore::{RestorePhase, RestoreStatus};
-use guestcluster_api::{GuestClusterStatus, names};
+use guestcluster_api::status::GuestClusterStatus;
 
 use crate::model::action::{Action, Plan, RestoreAction};
 use crate::model::desired::Desired;

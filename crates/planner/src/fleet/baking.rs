@@ -6,7 +6,8 @@ mod retention;
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::{GuestCluster, Reason};
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::spec::GuestCluster;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::model::action::{Blocker, Object};

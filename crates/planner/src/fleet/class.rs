@@ -11,14 +11,18 @@ mod fields;
 mod merge;
 mod quota;
 mod restore;
-pub(crate) mod rollout;
+pub mod rollout;
 mod status;
 mod update;
 
 use std::sync::Arc;
 
-use guestcluster_api::class::{AppliedClass, GuestClusterClassSpec, MAX_RECORD_BYTES, Rejection};
-use guestcluster_api::{GuestCluster, GuestClusterClass, GuestClusterSpec, Reason, labels};
+use guestcluster_api::class::{
+    AppliedClass, GuestClusterClass, GuestClusterClassSpec, MAX_RECORD_BYTES, Rejection,
+};
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::labels;
+use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;

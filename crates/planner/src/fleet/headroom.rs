@@ -1,7 +1,8 @@
 //! Counts how many more copies of a guest fit on the hosts.
 
+use guestcluster_api::names;
 use guestcluster_api::spec::CapacityScope;
-use guestcluster_api::{GuestClusterStatus, names};
+use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_capacity::{Host, Usage};
 use guestcluster_placement::{
     Fleet as Input, Needs, Outcome, Refusal, Shortfall, WhatIf, fit, reasons,
@@ -9,8 +10,8 @@ use guestcluster_placement::{
 use serde::Serialize;
 
 use crate::facts::n_plus_one::analyze::{to_placement, zone_name};
-use crate::facts::n_plus_one::{self, machine_builder};
-use crate::facts::spread;
+use crate::facts::n_plus_one::fleet::machine_builder;
+use crate::facts::{n_plus_one, spread};
 use crate::model::desired::Desired;
 use crate::model::n_plus_one::{Fleet, zone_label};
 
@@ -31,7 +32,7 @@ pub struct Headroom {
 
 /// Counts the copies that leave no more machines unplaced than today. With `failure`, that must
 /// also hold after any one failure in that scope, as for `capacityPolicy: Enforce`.
-pub(crate) fn headroom(
+pub fn headroom(
     fleet: &Fleet,
     guest: &Desired,
     failure: Option<CapacityScope>,

@@ -217,7 +217,7 @@ pub fn affects_guest(
     maintenance: &HostMaintenance,
     namespace: &str,
     name: &str,
-    status: Option<&guestcluster_api::GuestClusterStatus>,
+    status: Option<&guestcluster_api::status::GuestClusterStatus>,
 ) -> bool {
     let listed = maintenance.status.iter().flat_map(|s| &s.machines);
     let mut listed = listed.filter(|m| m.namespace == namespace && m.guest == name);

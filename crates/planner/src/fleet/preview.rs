@@ -9,8 +9,10 @@ mod impact;
 mod losses;
 mod state;
 
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::Role;
-use guestcluster_api::{GuestClusterStatus, Reason, names, risky_args};
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_api::{names, risky_args};
 use k8s_openapi::jiff::Timestamp;
 use serde::Serialize;
 

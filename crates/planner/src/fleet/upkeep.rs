@@ -1,8 +1,11 @@
 //! Reads from a guest's status what keeps it from being current. A healthy idle guest yields nothing.
 
+use guestcluster_api::class::GuestClusterClass;
+use guestcluster_api::conditions::{ConditionType, Reason};
+use guestcluster_api::names;
 use guestcluster_api::requests::Request;
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_api::status::MachineStatus;
-use guestcluster_api::{ConditionType, GuestCluster, GuestClusterClass, Reason, names};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::tz::Offset;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};

@@ -5,8 +5,9 @@
 
 use std::borrow::Cow;
 
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::Role;
-use guestcluster_api::{Reason, names};
+use guestcluster_api::names;
 
 use super::{Flow, PlanBuilder, disruption, prerequisites};
 use crate::facts::Context;

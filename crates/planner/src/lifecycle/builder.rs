@@ -1,6 +1,7 @@
 //! Collects what the steps plan.
 
-use guestcluster_api::{Reason, names};
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::names;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::facts::removal::{self, Grounds};

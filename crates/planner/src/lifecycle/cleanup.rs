@@ -11,8 +11,9 @@
 //!    identifies the member.
 //! 5. Machines are replaced one at a time, with exponential backoff.
 
+use guestcluster_api::conditions::{ConditionType, Reason};
 use guestcluster_api::labels::{self, Role};
-use guestcluster_api::{ConditionType, Reason, names};
+use guestcluster_api::names;
 
 use super::disruption::{backoff_elapsed, ensure_drained, ensure_withdrawn};
 use super::{Flow, PlanBuilder, turns};

@@ -3,7 +3,7 @@
 pub(crate) mod autoscaler;
 pub(crate) mod volumes;
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::operations::Mode;
 use guestcluster_api::spec::DiskPolicy;
 

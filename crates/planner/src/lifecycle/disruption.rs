@@ -35,7 +35,7 @@ mod workers;
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::Role;
 
 use super::{Flow, PlanBuilder};

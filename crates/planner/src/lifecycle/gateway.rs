@@ -1,6 +1,7 @@
 //! Serves a guest's API through a shared Gateway, which routes by the TLS server name.
 
-use guestcluster_api::{Reason, names};
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::names;
 use serde_json::json;
 
 use super::{Flow, PlanBuilder};

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::{self, Role};
+use guestcluster_api::names;
 use guestcluster_api::spec::Topology;
-use guestcluster_api::{Reason, names};
 use k8s_openapi::jiff::SignedDuration;
 
 use super::{Flow, PlanBuilder};

@@ -1,6 +1,7 @@
 //! Maintains kubeadm's configuration and add-ons in the guest.
 
-use guestcluster_api::{ConditionType, Reason, names};
+use guestcluster_api::conditions::{ConditionType, Reason};
+use guestcluster_api::names;
 
 use super::{Flow, PlanBuilder};
 use crate::facts::machines::{MachineView, Phase};

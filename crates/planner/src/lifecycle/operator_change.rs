@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::operations::Mode;
-use guestcluster_api::{GuestClusterStatus, Reason};
+use guestcluster_api::status::GuestClusterStatus;
 
 use super::{Flow, PlanBuilder};
 use crate::facts::rollout::Cause;

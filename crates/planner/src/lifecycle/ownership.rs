@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::updates::{ISSUER, hint, immutable_values};
 use serde_json::Value;
 

@@ -1,6 +1,6 @@
 //! Reports VMs that KubeVirt has paused. They are never remediated, because they resume with their data.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 
 use super::{Flow, PlanBuilder};
 use crate::facts::Context;

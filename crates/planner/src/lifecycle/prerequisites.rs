@@ -1,8 +1,9 @@
 //! Creates the cluster-wide objects: CAs, endpoint Service, kubeconfig and CNI.
 
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::secret_purpose;
+use guestcluster_api::names;
 use guestcluster_api::spec::{Cni, EndpointType};
-use guestcluster_api::{Reason, names};
 
 use super::{Flow, PlanBuilder, gateway};
 use crate::facts::{Context, endpoint, rotation};

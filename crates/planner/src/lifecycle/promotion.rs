@@ -1,9 +1,11 @@
 //! Decides when a candidate becomes the running revision (ADR 29).
 
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::names;
 use guestcluster_api::operations::Activity;
 use guestcluster_api::restore::Edit;
-use guestcluster_api::status::Revision;
-use guestcluster_api::{GuestClusterSpec, GuestClusterStatus, Reason, names};
+use guestcluster_api::spec::GuestClusterSpec;
+use guestcluster_api::status::{GuestClusterStatus, Revision};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 

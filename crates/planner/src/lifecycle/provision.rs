@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::{self, Role};
+use guestcluster_api::names;
 use guestcluster_api::spec::DataDisk;
-use guestcluster_api::{Reason, names};
 use k8s_openapi::jiff::SignedDuration;
 
 use super::{
     Flow, PlanBuilder, addresses, boot_record, disruption, networks, scale, storage, turns,
 };
-use crate::facts::kept_address;
 use crate::facts::machines::{MachineView, Phase};
-use crate::facts::{Context, count, endpoint, priority, rotation, spread, standby};
+use crate::facts::{Context, count, endpoint, kept_address, priority, rotation, spread, standby};
 use crate::manifests::{self, nics};
 use crate::model::action::{Action, UserData};
 use crate::model::desired::{Desired, Pool};

@@ -9,8 +9,10 @@ mod inherited;
 use std::collections::BTreeMap;
 
 use guestcluster_api::restore::{RestorePhase, RestoreStatus};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_api::updates::{ISSUER, immutable_values};
-use guestcluster_api::{GuestCluster, GuestClusterStatus, labels, names};
+use guestcluster_api::{labels, names};
 use serde_json::json;
 
 use super::{Flow, PlanBuilder};
@@ -63,7 +65,7 @@ pub(crate) fn inherit(status: &mut GuestClusterStatus, predecessor: &Predecessor
 
 /// Returns the `guestcluster.dev/record` annotation for a guest that is recreated from a backup
 /// with this status.
-pub fn from_backup(status: &GuestClusterStatus) -> String {
+pub(crate) fn from_backup(status: &GuestClusterStatus) -> String {
     json!(Inherited::sizes(status)).to_string()
 }
 

@@ -1,6 +1,6 @@
 //! Determines how many machines each pool may have now.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::Role;
 use guestcluster_api::spec::CapacityPolicy;
 use k8s_openapi::jiff::SignedDuration;

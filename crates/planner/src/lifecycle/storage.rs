@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_placement::SelectorKey;
 use serde_json::json;
 

@@ -8,7 +8,7 @@ use super::node;
 use crate::model::desired::{Desired, Pool};
 
 /// Returns a low estimate of the allocatable CPU and memory of one of the pool's Nodes.
-pub(crate) fn allocatable(desired: &Desired, pool: &Pool) -> Requests {
+pub fn allocatable(desired: &Desired, pool: &Pool) -> Requests {
     let mut options = node::bootstrap_options(desired, pool, None).kubelet;
     if desired.topology == Topology::Converged {
         options.reserve_for = Some(pool.size());

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::model::backup::TIMEOUT;
 
 /// Name of the container whose termination message is the result.
-pub const MAIN: &str = "main";
+pub(crate) const MAIN: &str = "main";
 /// The user of the operator's image. etcd's image would run as root.
 const USER: u32 = 65532;
 

@@ -1,5 +1,5 @@
 //! Renders KubeVirt's CSI driver, in both clusters.
 
-pub(crate) mod controller;
-pub(crate) mod guest;
+pub mod controller;
+pub mod guest;
 pub(crate) mod snapshots;

@@ -101,7 +101,10 @@ pub(super) fn data_volume(mut metadata: Value, mut spec: Value, disk: &Disk) -> 
 }
 
 /// Returns the labels that identify a retained PVC.
-pub fn retained_labels(desired: &Desired, machine: Option<&str>) -> BTreeMap<String, String> {
+pub(crate) fn retained_labels(
+    desired: &Desired,
+    machine: Option<&str>,
+) -> BTreeMap<String, String> {
     let mut labels = cluster_labels(desired);
     labels.insert(labels::RETAINED.to_owned(), "true".to_owned());
     labels.extend(machine.map(|name| (labels::MACHINE.to_owned(), name.to_owned())));

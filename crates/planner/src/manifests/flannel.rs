@@ -39,7 +39,7 @@ pub(crate) const KINDS: [&str; 6] = [
 type Endpoint<'a> = (&'a str, u16);
 
 /// Returns the digest that an up-to-date DaemonSet is annotated with.
-pub fn cni_digest(desired: &Desired, endpoint: Endpoint<'_>) -> String {
+pub(crate) fn cni_digest(desired: &Desired, endpoint: Endpoint<'_>) -> String {
     digest(
         &Value::Array(objects(desired, endpoint, "")).to_string(),
         16,

@@ -20,7 +20,7 @@ pub fn template_hash(desired: &Desired, pool: &Pool) -> String {
 
 /// Returns the hashes that an up-to-date machine may have: one for each known spelling of the
 /// pool's template.
-pub fn template_hashes(desired: &Desired, pool: &Pool) -> BTreeSet<String> {
+pub(crate) fn template_hashes(desired: &Desired, pool: &Pool) -> BTreeSet<String> {
     let (literal, canonical) = literal_and_canonical(desired, pool);
     let mut aliases = desired.template_aliases.clone();
     aliases.retain(|_, target| *target == canonical);

@@ -14,7 +14,7 @@ use crate::model::digest::{RENDER, digest};
 const NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
 
 /// Returns whether the pool's spec allows live migration. KubeVirt decides for each running VMI.
-pub fn can_migrate(desired: &Desired, pool: &Pool) -> bool {
+pub(crate) fn can_migrate(desired: &Desired, pool: &Pool) -> bool {
     let mut disks = pool.machine.disks();
     (desired.is_masqueraded() || desired.settings.infra_keeps_vm_addresses)
         && !pool.has_devices()
@@ -40,19 +40,24 @@ pub(crate) fn avoid_rebalancing(vm: &mut Object, desired: &Desired, pool: &Pool)
 
 /// Returns the migration name for a launcher Pod. It is deterministic, so each Pod gets one attempt
 /// even across operator restarts.
-pub fn migration_name(machine: &str, pod_uid: &str) -> String {
+pub(crate) fn migration_name(machine: &str, pod_uid: &str) -> String {
     format!("{machine}-{}", digest(pod_uid, 8))
 }
 
 /// Renders a VirtualMachineInstanceMigration. The scheduler picks the target host.
-pub fn vmi_migration(desired: &Desired, pool: &Pool, machine: &str, pod_uid: &str) -> Object {
+pub(crate) fn vmi_migration(
+    desired: &Desired,
+    pool: &Pool,
+    machine: &str,
+    pod_uid: &str,
+) -> Object {
     let name = migration_name(machine, pod_uid);
     let metadata = metadata(desired, &name, &machine_labels(desired, pool, machine));
     object(Kind::Migration, &metadata, &json!({ "vmiName": machine }))
 }
 
 /// Returns whether a machine's memory can be copied within `timeout` at the configured bandwidth.
-pub fn migrates_within(desired: &Desired, pool: &Pool, timeout: SignedDuration) -> bool {
+pub(crate) fn migrates_within(desired: &Desired, pool: &Pool, timeout: SignedDuration) -> bool {
     let bandwidth = desired.migration_bandwidth.as_ref();
     let bandwidth: Option<Quantity> = bandwidth.and_then(|text| text.parse().ok());
     let seconds = u64::try_from(timeout.as_secs()).unwrap_or_default();
@@ -72,7 +77,7 @@ pub fn migration_policy(desired: &Desired) -> Object {
 }
 
 /// Returns the digest that an up-to-date MigrationPolicy is annotated with.
-pub fn migration_policy_digest(desired: &Desired) -> String {
+pub(crate) fn migration_policy_digest(desired: &Desired) -> String {
     digest(&policy_spec(desired).to_string(), 16)
 }
 

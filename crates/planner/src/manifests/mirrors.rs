@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use guestcluster_api::{Reason, labels};
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::labels;
 use serde_json::json;
 
 use crate::manifests;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::GuestClusterStatus;
+use guestcluster_api::status::GuestClusterStatus;
 use serde_json::{Value, json};
 
 use super::flannel;

@@ -4,7 +4,7 @@
 //! no rule: it runs between virt-handlers.
 
 pub(crate) mod coverage;
-pub(crate) mod egress;
+pub mod egress;
 mod ingress;
 
 use guestcluster_api::spec::{Isolation, IsolationRule};

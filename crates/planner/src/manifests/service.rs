@@ -43,7 +43,7 @@ pub(crate) fn with_ipv4(mut service: Object) -> Object {
 }
 
 /// Renders the endpoint Service with its previous ClusterIP.
-pub fn former_endpoint_service(desired: &Desired, address: &str) -> Object {
+pub(crate) fn former_endpoint_service(desired: &Desired, address: &str) -> Object {
     let mut service = endpoint_service(desired);
     service.body["spec"]["clusterIP"] = json!(address);
     service
@@ -123,7 +123,7 @@ pub fn address_service(desired: &Desired, pool: &Pool, machine: &str) -> Object 
 }
 
 /// Renders the address Service with the ClusterIP that the machine joined with.
-pub fn former_address_service(
+pub(crate) fn former_address_service(
     desired: &Desired,
     pool: &Pool,
     machine: &str,

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use guestcluster_api::spec::{ControlPlane, GroupBinding};
-use guestcluster_api::{GuestCluster, GuestClusterStatus};
+use guestcluster_api::spec::{ControlPlane, GroupBinding, GuestCluster};
+use guestcluster_api::status::GuestClusterStatus;
 use k8s_openapi::api::rbac::v1::{ClusterRoleBinding, Subject};
 use serde_json::{Value, json};
 

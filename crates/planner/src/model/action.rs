@@ -11,7 +11,7 @@ mod restore;
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::Role;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;

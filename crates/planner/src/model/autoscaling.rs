@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::autoscaler::AutoscalingStatus;
-use guestcluster_api::spec::WorkerPool;
-use guestcluster_api::{GuestClusterSpec, GuestClusterStatus};
+use guestcluster_api::spec::{GuestClusterSpec, WorkerPool};
+use guestcluster_api::status::GuestClusterStatus;
 
 use super::action::Kind;
 use super::desired::{Desired, Pool};

@@ -1,8 +1,8 @@
 //! What a guest's reconcile knows about its backups.
 
-pub(crate) mod proxy;
+pub mod proxy;
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use k8s_openapi::jiff::SignedDuration;
 
 /// What a guest's plan and status need to know about its backups.

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use guestcluster_api::spec::{self, Image, Toleration};
-use guestcluster_api::status::NodeImageStatus;
-use guestcluster_api::{GuestCluster, GuestClusterSpec, GuestClusterStatus};
+use guestcluster_api::spec::{self, GuestCluster, GuestClusterSpec, Image, Toleration};
+use guestcluster_api::status::{GuestClusterStatus, NodeImageStatus};
 use guestcluster_bootstrap::bake::Sources;
 use guestcluster_capacity::Quantity;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};

@@ -12,11 +12,11 @@ use std::sync::Arc;
 
 use guestcluster_api::backup::BackupPolicy;
 use guestcluster_api::labels::{self, Role};
+use guestcluster_api::names;
 use guestcluster_api::spec::{
     AddonManifest, Binding, CapacityPolicy, CapacityScope, Cni, CoLocation, ControlPlane,
-    DiskPolicy, Endpoint, GuestNetwork, Image, Profile, Topology,
+    DiskPolicy, Endpoint, GuestCluster, GuestClusterSpec, GuestNetwork, Image, Profile, Topology,
 };
-use guestcluster_api::{GuestCluster, GuestClusterSpec, names};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::autoscaling::Images;
@@ -327,7 +327,7 @@ impl Desired {
     }
 
     /// Returns the source of a pool's root disks.
-    pub fn image_of<'a>(&'a self, pool: &'a Pool) -> &'a Image {
+    pub(crate) fn image_of<'a>(&'a self, pool: &'a Pool) -> &'a Image {
         pool.image.as_ref().unwrap_or(&self.image)
     }
 

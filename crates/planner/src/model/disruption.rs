@@ -1,6 +1,6 @@
 //! Disruption reasons, and the quorum and drain rules shared with the Cluster API provider.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
@@ -30,7 +30,7 @@ pub enum DisruptionReason {
 
 impl DisruptionReason {
     /// Reasons that remove the machine permanently. Status records these.
-    pub const PERMANENT: [Self; 5] = [
+    pub(crate) const PERMANENT: [Self; 5] = [
         Self::Lost,
         Self::Unhealthy,
         Self::Outdated,

@@ -2,7 +2,8 @@
 
 use std::str::FromStr;
 
-use guestcluster_api::{Reason, names};
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::names;
 
 use super::action::Blocker;
 use super::address;

@@ -2,5 +2,5 @@
 
 mod exposure;
 pub(crate) mod fixed_address;
-pub(crate) mod guest_service;
-pub(crate) mod limits;
+pub mod guest_service;
+pub mod limits;

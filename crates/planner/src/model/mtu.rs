@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::observed::Observed;
 
 /// Bytes that VXLAN adds over IPv4. KubeVirt's bindings add none.
-pub const VXLAN_OVERHEAD: u16 = 50;
+pub(crate) const VXLAN_OVERHEAD: u16 = 50;
 
 /// A result of the check.
 #[derive(Clone, Debug, PartialEq, Eq)]

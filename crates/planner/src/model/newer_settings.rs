@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 use guestcluster_api::class::spec_schema;
-use guestcluster_api::{GuestCluster, GuestClusterSpec, labels};
+use guestcluster_api::labels;
+use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
 use kube::ResourceExt;
 use serde_json::{Value, json};
 

@@ -209,7 +209,7 @@ impl Observed {
     }
 
     /// Returns whether the guest has worker Nodes.
-    pub fn has_workers(&self) -> bool {
+    pub(crate) fn has_workers(&self) -> bool {
         self.workers().next().is_some()
     }
 

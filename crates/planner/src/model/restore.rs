@@ -1,7 +1,7 @@
 //! The phase of a restore, and its observed snapshot server.
 
-use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::restore::RestorePhase;
+use guestcluster_api::status::GuestClusterStatus;
 use k8s_openapi::jiff::Timestamp;
 
 use super::desired::Desired;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use guestcluster_api::class::MAX_RECORD_BYTES;
 use guestcluster_api::restore::Edit;
+use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
 use guestcluster_api::status::Specs;
-use guestcluster_api::{GuestCluster, GuestClusterSpec};
 
 use super::baking::is_restoring;
 pub(crate) use fields::hold;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::GuestClusterStatus;
+use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_pki::RequestedIdentity;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::jiff::Timestamp;

@@ -1,6 +1,6 @@
 //! How the infrastructure cluster behaves where platforms differ. Nothing here names a platform.
 
-pub(crate) mod alteration;
-pub(crate) mod eviction;
-pub(crate) mod helper_pods;
-pub(crate) mod load_balancing;
+pub mod alteration;
+pub mod eviction;
+pub mod helper_pods;
+pub mod load_balancing;

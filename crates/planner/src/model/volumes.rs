@@ -1,7 +1,7 @@
 //! The settings and observed state of the CSI driver.
 
-pub(crate) mod attachments;
-pub(crate) mod snapshots;
+pub mod attachments;
+pub mod snapshots;
 
 use std::collections::{BTreeMap, BTreeSet};
 

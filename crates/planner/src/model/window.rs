@@ -1,8 +1,8 @@
 //! Maintenance windows, of guests and of fleet rollouts.
 
+use guestcluster_api::labels;
 use guestcluster_api::rollout::Window;
-use guestcluster_api::spec::Maintenance;
-use guestcluster_api::{GuestCluster, labels};
+use guestcluster_api::spec::{GuestCluster, Maintenance};
 use jiff1::tz::TimeZone;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;

@@ -1,7 +1,9 @@
 //! Updates a guest's status after the decision of its class.
 
 use guestcluster_api::class::AppliedClass;
-use guestcluster_api::{ConditionType, GuestCluster, GuestClusterStatus, Reason};
+use guestcluster_api::conditions::{ConditionType, Reason};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::status::GuestClusterStatus;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 

@@ -13,7 +13,7 @@ mod summary;
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::{ConditionType, Reason};
+use guestcluster_api::conditions::{ConditionType, Reason};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 

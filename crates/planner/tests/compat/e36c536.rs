@@ -12,11 +12,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use guestcluster_api::autoscaler;
+use guestcluster_api::backup::GuestClusterBackup;
 use guestcluster_api::class::GuestClusterClass;
-use guestcluster_api::{GuestCluster, GuestClusterBackup, autoscaler};
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::machines::recorded;
-use guestcluster_planner::{Action, Desired, backup, class, render};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::facts::backup;
+use guestcluster_planner::facts::machines::recorded;
+use guestcluster_planner::features::backup::{Input, volumes};
+use guestcluster_planner::fleet::class;
+use guestcluster_planner::manifests;
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::digest;
 use rstest::rstest;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -41,20 +48,21 @@ pub(super) fn digests(mut cluster: GuestCluster) -> Value {
         cluster.spec = class::merge(&cluster.spec, &class.spec).unwrap().spec;
     }
     let desired = &Desired::parse(&cluster, &Settings::default()).unwrap();
-    let mut objects = vec![render::endpoint_service(desired)];
+    let mut objects = vec![manifests::endpoint_service(desired)];
     for pool in &desired.pools {
         let machine = &format!("{}-{}-1", desired.identity.name, pool.name);
-        objects.push(render::golden_for(desired, pool));
-        objects.push(render::virtual_machine(desired, pool, machine, None));
-        objects.extend(render::machine_disks(desired, pool, machine));
-        objects
-            .extend((pool.name == "cp").then(|| render::address_service(desired, pool, machine)));
+        objects.push(manifests::golden_for(desired, pool));
+        objects.push(manifests::virtual_machine(desired, pool, machine, None));
+        objects.extend(manifests::machine_disks(desired, pool, machine));
+        objects.extend(
+            (pool.name == "cp").then(|| manifests::address_service(desired, pool, machine)),
+        );
     }
     let mut all = hashes(&cluster);
     for mut object in objects {
         object.body.sort_all_objects();
         all["rendered"][format!("{} {}", object.kind.name(), object.name)] =
-            render::digest(&object.body.to_string(), 16).into();
+            digest::digest(&object.body.to_string(), 16).into();
     }
     all
 }
@@ -189,14 +197,14 @@ fn a_backup_still_has_its_volume_snapshots() {
     let file = stored["backup"]["status"]["location"]["file"]
         .as_str()
         .unwrap();
-    assert_eq!(backup::volumes::of_file(&snapshots, file).len(), 2);
-    let input = backup::Input {
+    assert_eq!(backup::of_file(&snapshots, file).len(), 2);
+    let input = Input {
         cluster: Some(&guest.cluster),
         backups: &[&from_value(stored["backup"].clone()).unwrap()],
         pods: &[],
         image: None,
         now: guest.now,
     };
-    let step = backup::volumes::next_step(&input, &BTreeMap::new(), Some(&snapshots));
+    let step = volumes::next_step(&input, &BTreeMap::new(), Some(&snapshots));
     assert!(step.is_none(), "{step:?}");
 }

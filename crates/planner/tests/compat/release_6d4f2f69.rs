@@ -13,8 +13,11 @@
 //!
 //! All hashes are what [`digests`] returned when compiled against it.
 
+use guestcluster_api::backup::GuestClusterBackup;
+use guestcluster_api::class::GuestClusterClass;
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_api::{GuestCluster, GuestClusterBackup, GuestClusterClass, GuestClusterRollout};
+use guestcluster_api::rollout::GuestClusterRollout;
+use guestcluster_api::spec::GuestCluster;
 use rstest::rstest;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, from_value, json};

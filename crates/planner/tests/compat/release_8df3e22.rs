@@ -13,13 +13,21 @@
 //! Each spec is what kube-apiserver returned under its CRDs. Its operator and plugin did not run:
 //! the executor's annotations and labels, and `spec.restore`, were written in their formats.
 
+use guestcluster_api::class::GuestClusterClass;
+use guestcluster_api::labels;
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_api::{GuestCluster, GuestClusterClass, GuestClusterStatus, labels};
-use guestcluster_planner::action::Kind;
-use guestcluster_planner::desired::{Settings, promote, put_in_force};
-use guestcluster_planner::observed::Probe;
-use guestcluster_planner::restore::server::SnapshotServer;
-use guestcluster_planner::{Action, Desired, Observed, class, plan, record, report};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_planner::fleet::class;
+use guestcluster_planner::lifecycle::promotion::promote;
+use guestcluster_planner::lifecycle::record;
+use guestcluster_planner::model::action::{Action, Kind};
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::observed::{Observed, Probe};
+use guestcluster_planner::model::restore::SnapshotServer;
+use guestcluster_planner::model::revision::put_in_force;
+use guestcluster_planner::plan::plan;
+use guestcluster_planner::report;
 use rstest::rstest;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, from_value, json};
@@ -73,7 +81,7 @@ fn admit(guest: &mut StoredGuest) {
         now: guest.now,
     });
     assert_eq!(applied.as_ref().unwrap().rejection, None);
-    let status = class::guest_status(cluster, applied, guest.now);
+    let status = guestcluster_planner::report::class::guest_status(cluster, applied, guest.now);
     guest.cluster.status = from_value(json!(status)).unwrap();
 }
 

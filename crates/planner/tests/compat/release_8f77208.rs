@@ -9,11 +9,15 @@
 
 use std::sync::Arc;
 
-use guestcluster_api::GuestCluster;
-use guestcluster_planner::baking::{self, Builder, NodeImage};
-use guestcluster_planner::desired::{Settings, put_in_force};
-use guestcluster_planner::observed::Disk;
-use guestcluster_planner::{Action, Desired, plan, record};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::fleet::baking::{self, Builder};
+use guestcluster_planner::lifecycle::record;
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::baking::NodeImage;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::observed::Disk;
+use guestcluster_planner::model::revision::put_in_force;
+use guestcluster_planner::plan::plan;
 use rstest::rstest;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, from_value, json};

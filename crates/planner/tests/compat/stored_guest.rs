@@ -1,17 +1,21 @@
 //! Observes a stored guest as the operator would. Each VM with a stored Node runs and is healthy.
 
-use guestcluster_api::{GuestCluster, GuestClusterStatus, labels, names};
-use guestcluster_planner::action::Kind;
-use guestcluster_planner::baking::NodeImage;
-use guestcluster_planner::credentials::Keys;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::observed::{
-    Disk, Etcd, EtcdMember, Guest, Launcher, Meta, Probe, Secret, Vmi,
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_api::{labels, names};
+use guestcluster_planner::model::action::{Action, Kind};
+use guestcluster_planner::model::baking::NodeImage;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::digest::RENDER;
+use guestcluster_planner::model::keys::Keys;
+use guestcluster_planner::model::observed::{
+    Disk, Etcd, EtcdMember, Guest, Launcher, Meta, Observed, Probe, Secret, Vmi,
 };
-use guestcluster_planner::turns::Turn;
-use guestcluster_planner::volumes::CsiObject;
-use guestcluster_planner::{Action, Desired, Observed, plan, render, report};
-use guestcluster_testkit::guest_infra;
+use guestcluster_planner::model::turn::Turn;
+use guestcluster_planner::model::volumes::CsiObject;
+use guestcluster_planner::plan::plan;
+use guestcluster_planner::{manifests, report};
+use guestcluster_testkit::build::guest_infra;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, from_value};
 
@@ -51,9 +55,9 @@ impl StoredGuest {
 
     /// Applies the NetworkPolicy, which every stored guest gets.
     pub fn isolate(&mut self, desired: &Desired) {
-        let policy = render::network_policy(desired, &self.observed).unwrap();
+        let policy = manifests::network_policy::network_policy(desired, &self.observed).unwrap();
         let live = self.observed.network_policies.entry(policy.name);
-        live.or_default().render = annotation(&policy.body, render::RENDER);
+        live.or_default().render = annotation(&policy.body, RENDER);
     }
 
     /// Leaves out annotations of Secrets and VMs, with which an upgrade may migrate its records, and
@@ -112,7 +116,7 @@ fn node_image(object: &Value, record: &str) -> NodeImage {
 
 pub fn add(observed: &mut Observed, object: &Value) {
     let (name, spec) = (text(&object["metadata"]["name"]).unwrap(), &object["spec"]);
-    let (meta, render) = (meta(object), annotation(object, render::RENDER));
+    let (meta, render) = (meta(object), annotation(object, RENDER));
     let hash = label(object, labels::TEMPLATE_HASH);
     match object["kind"].as_str().unwrap() {
         "Secret" => drop(observed.secrets.insert(name, secret(object))),
@@ -174,7 +178,7 @@ fn add_controller_object(observed: &mut Observed, name: String, object: &Value) 
         .unwrap();
     let live = CsiObject {
         meta: meta(object),
-        render: annotation(object, render::RENDER),
+        render: annotation(object, RENDER),
     };
     if kind == MachineSet {
         let size = from_value(object["spec"]["replicas"].clone()).unwrap();

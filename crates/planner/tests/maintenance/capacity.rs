@@ -1,8 +1,10 @@
 //! The capacity check of drains.
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
-use guestcluster_planner::n_plus_one::{Drains, Feasibility, Fleet, FleetMachine};
-use guestcluster_planner::observed::{Quantity, Usage, VolumeAffinity};
+use guestcluster_capacity::{Quantity, Usage};
+use guestcluster_placement::VolumeAffinity;
+use guestcluster_planner::fleet::drains::Drains;
+use guestcluster_planner::model::n_plus_one::{Feasibility, Fleet, FleetMachine};
 use guestcluster_testkit::build::guest_infra;
 
 use super::eviction::{host_of, run, settled};

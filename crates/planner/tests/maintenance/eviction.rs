@@ -1,12 +1,15 @@
 //! Eviction of machines from draining hosts.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::host_maintenance::CapacityPolicy;
-use guestcluster_planner::desired::{Settings, SpecErrors};
-use guestcluster_planner::maintenance::{EvictionStatus, eviction_status};
-use guestcluster_planner::observed::{GuestPod, Probe};
-use guestcluster_planner::{Action, Desired, plan, report};
-use guestcluster_testkit::{ReconcileFault, Step, World, cluster};
+use guestcluster_planner::fleet::maintenance::{EvictionStatus, eviction_status};
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::desired::{Desired, Settings, SpecErrors};
+use guestcluster_planner::model::observed::{GuestPod, Probe};
+use guestcluster_planner::plan::plan;
+use guestcluster_planner::report;
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::{ReconcileFault, Step, World};
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 

@@ -3,12 +3,13 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use guestcluster_api::host_maintenance::{CapacityPolicy, HostMaintenanceStatus};
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::maintenance::{EvictionStatus, Request, eviction_status, plan};
-use guestcluster_planner::observed::{GuestPod, Observed, Probe};
-use guestcluster_planner::{Action, Desired, Plan, plan_for_invalid_spec};
+use guestcluster_planner::fleet::maintenance::{EvictionStatus, Request, eviction_status, plan};
+use guestcluster_planner::model::action::{Action, Plan};
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::observed::{GuestPod, Observed, Probe};
+use guestcluster_planner::plan::plan_for_invalid_spec;
 use guestcluster_testkit::build::start;
-use guestcluster_testkit::{Step, World};
+use guestcluster_testkit::world::{Step, World};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use rstest::rstest;
 
@@ -79,7 +80,7 @@ fn tenant_cannot_hold_forced_host() {
     ];
     let (status, now) = (world.status(), world.now());
     for hold in holds {
-        for plan in [guestcluster_planner::plan, plan_for_invalid_spec] {
+        for plan in [guestcluster_planner::plan::plan, plan_for_invalid_spec] {
             let mut desired =
                 Desired::parse(world.cluster().unwrap(), &Settings::default()).unwrap();
             let mut observed = world.observe();

@@ -5,10 +5,10 @@ mod bridged;
 use std::collections::BTreeSet;
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
-use guestcluster_planner::Plan;
-use guestcluster_planner::action::{Action, Kind};
-use guestcluster_planner::observed::{Observed, Probe, Progress};
-use guestcluster_testkit::{Fault, ReconcileFault, Step, World, cluster};
+use guestcluster_planner::model::action::{Action, Kind, Plan};
+use guestcluster_planner::model::observed::{Observed, Probe, Progress};
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::{Fault, ReconcileFault, Step, World};
 
 const MAX_TICKS: u32 = 1500;
 const MACHINE: &str = "prod-cp-1";
@@ -76,7 +76,8 @@ fn live_migrates_without_draining_node() {
         settle(&mut world);
         let (host, vmi) = (host_of(&world, MACHINE), vmi_uid(&world, MACHINE));
         let actions = drain(&mut world, |world| host_of(world, MACHINE) != host);
-        let failed = |m: &guestcluster_planner::observed::Migration| m.progress == Progress::Failed;
+        let failed =
+            |m: &guestcluster_planner::model::observed::Migration| m.progress == Progress::Failed;
         if world.observe().migrations.values().any(failed) {
             continue;
         }
@@ -206,7 +207,7 @@ fn low_bandwidth_skips_migration_and_is_reported() {
 fn skips_migration_without_target_host() {
     let mut world = settled(3, 0);
     let observed = world.observe();
-    let is_free = |host: &&guestcluster_planner::observed::Host| {
+    let is_free = |host: &&guestcluster_capacity::Host| {
         let mut all = observed.instances.values();
         all.all(|vmi| vmi.host.as_ref() != Some(&host.name))
     };
@@ -238,7 +239,7 @@ fn waits_for_external_migration() {
     }
     let (plan, _) = world.dry_run_with(&observed);
     assert!(plan.actions.is_empty(), "{:#?}", plan.actions);
-    let waits = |blocker: &guestcluster_planner::action::Blocker| {
+    let waits = |blocker: &guestcluster_planner::model::action::Blocker| {
         blocker.message.contains("that the operator did not start")
     };
     assert!(plan.holds.iter().any(waits), "{:#?}", plan.holds);

@@ -4,9 +4,9 @@
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::names;
-use guestcluster_planner::machines::recorded;
-use guestcluster_planner::maintenance::{EvictionStatus, eviction_status};
-use guestcluster_testkit::World;
+use guestcluster_planner::facts::machines::recorded;
+use guestcluster_planner::fleet::maintenance::{EvictionStatus, eviction_status};
+use guestcluster_testkit::world::World;
 
 use super::eviction::{host_of, run, settled};
 

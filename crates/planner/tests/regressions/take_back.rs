@@ -1,8 +1,9 @@
 //! Guests that are taken back in the middle of an operation.
 
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_planner::Action;
-use guestcluster_testkit::{ReconcileFault, RestoreKind, Step, World, pairs};
+use guestcluster_planner::model::action::Action;
+use guestcluster_testkit::pairs;
+use guestcluster_testkit::world::{ReconcileFault, RestoreKind, Step, World};
 
 use super::{MAX_TICKS, prod, run_until, settle, settled};
 

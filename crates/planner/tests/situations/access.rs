@@ -2,16 +2,16 @@
 
 #![cfg(test)]
 
-use guestcluster_api::ConditionType::{Accepted, CredentialsUpToDate};
-use guestcluster_api::GuestClusterSpec;
+use guestcluster_api::conditions::ConditionType::{Accepted, CredentialsUpToDate};
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_planner::credentials::group_bindings;
-use guestcluster_testkit::Step::{
+use guestcluster_api::spec::GuestClusterSpec;
+use guestcluster_planner::model::access::group_bindings;
+use guestcluster_testkit::pairs::settle;
+use guestcluster_testkit::world::Step::{
     AddClass, AddWorker, Backup, BreakSpec, CancelRestore, Hibernate, Inject, LimitQuota,
     LoseStatus, Orphan, Pause, Restore, Start, Stop,
 };
-use guestcluster_testkit::pairs::settle;
-use guestcluster_testkit::{Fault, RestoreKind, Step, World};
+use guestcluster_testkit::world::{Fault, RestoreKind, Step, World};
 use rstest::rstest;
 use serde_json::{Value, from_value, json};
 
@@ -263,7 +263,7 @@ fn blocked_deletion_keeps_nobody_in(#[values(&[], REJECTED, &[BreakSpec(true)])]
 fn blocked_deletion_touches_no_guest_that_was_not_taken_back() {
     let mut world = guest();
     world.step(LoseStatus);
-    world.reconcile(guestcluster_testkit::ReconcileFault::None);
+    world.reconcile(guestcluster_testkit::world::ReconcileFault::None);
     revoke_during_blocked_deletion(&mut world);
     assert!(world.observe().predecessor.is_some());
     assert_eq!(world.dry_run().0.actions, []);

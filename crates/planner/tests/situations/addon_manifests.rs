@@ -2,8 +2,8 @@
 
 use std::io::Read as _;
 
-use guestcluster_planner::addons::manifest::{Usage, parse};
-use guestcluster_planner::addons::{Addon, Source};
+use guestcluster_planner::features::addons::manifest::{Usage, parse};
+use guestcluster_planner::model::addons::{Addon, Source};
 use rstest::rstest;
 use serde_json::{Value, json};
 

@@ -1,13 +1,11 @@
 //! When add-ons are synced, and how they are reported.
 
-use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::spec::AddonManifest;
-use guestcluster_api::status::{AddonPhase, AddonStatus};
-use guestcluster_planner::Observed;
-use guestcluster_planner::addons::inventory::ObjectId;
-use guestcluster_planner::addons::readiness::waiting_for;
-use guestcluster_planner::observed::Probe;
-use guestcluster_testkit::World;
+use guestcluster_api::status::{AddonPhase, AddonStatus, GuestClusterStatus};
+use guestcluster_planner::features::addons::inventory::ObjectId;
+use guestcluster_planner::features::addons::readiness::waiting_for;
+use guestcluster_planner::model::observed::{Observed, Probe};
+use guestcluster_testkit::world::World;
 use rstest::rstest;
 use serde_json::{Value, json};
 
@@ -165,7 +163,7 @@ fn addon_waits_until_no_old_api_server_runs() {
     };
     world.edit(|cluster| cluster.spec.addons.manifests[0].after_upgrade = true);
     assert!(!is_held(&world));
-    world.step(guestcluster_testkit::Step::Upgrade(4));
+    world.step(guestcluster_testkit::world::Step::Upgrade(4));
     until(&mut world, |world| !is_held(world));
     let running = world.running();
     assert_eq!(

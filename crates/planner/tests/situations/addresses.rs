@@ -2,10 +2,10 @@
 
 use guestcluster_api::labels;
 use guestcluster_api::spec::EndpointType;
-use guestcluster_planner::Action;
-use guestcluster_planner::observed::Probe;
-use guestcluster_testkit::build::ClusterBuilder;
-use guestcluster_testkit::{ReconcileFault, cluster};
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::observed::Probe;
+use guestcluster_testkit::build::{ClusterBuilder, cluster};
+use guestcluster_testkit::world::ReconcileFault;
 use rstest::rstest;
 
 use super::{prod, settled};

@@ -2,10 +2,10 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_planner::observed::Probe;
-use guestcluster_planner::volumes::attachments::{Attachment, mismatches};
-use guestcluster_planner::{Action, Observed};
-use guestcluster_testkit::World;
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::observed::{Observed, Probe};
+use guestcluster_planner::model::volumes::attachments::{Attachment, mismatches};
+use guestcluster_testkit::world::World;
 use rstest::rstest;
 use serde_json::json;
 

@@ -6,11 +6,13 @@ mod converged;
 mod interplay;
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
-use guestcluster_planner::machines::recorded;
-use guestcluster_planner::maintenance::{EvictionStatus, eviction_status};
-use guestcluster_planner::observed::{GuestPod, Probe, Quantity};
-use guestcluster_planner::{Action, Observed};
-use guestcluster_testkit::{Fault, ReconcileFault, Step, World, cluster};
+use guestcluster_capacity::Quantity;
+use guestcluster_planner::facts::machines::recorded;
+use guestcluster_planner::fleet::maintenance::{EvictionStatus, eviction_status};
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::observed::{GuestPod, Observed, Probe};
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::{Fault, ReconcileFault, Step, World};
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 

@@ -5,9 +5,14 @@
 mod ownership;
 mod volumes;
 
-use guestcluster_api::backup::{BackupPhase, BackupPolicy, BackupResult, DAMAGED, FILE_ANNOTATION};
-use guestcluster_api::{GuestCluster, GuestClusterBackup, Reason};
-use guestcluster_planner::backup::{self, BackupState, Input, Step, Storage, Task, TaskPod};
+use guestcluster_api::backup::{
+    BackupPhase, BackupPolicy, BackupResult, DAMAGED, FILE_ANNOTATION, GuestClusterBackup,
+};
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::features::backup::pod::Pods;
+use guestcluster_planner::features::backup::{self, Input, Step, Storage, Task, TaskPod};
+use guestcluster_planner::model::backup::BackupState;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
@@ -118,7 +123,7 @@ impl Site {
 
     fn pod(&self, backup: &GuestClusterBackup, task: Task, state: &Value) -> TaskPod {
         let location = backup.status.as_ref().unwrap().location.as_ref().unwrap();
-        let pods = backup::pod::Pods {
+        let pods = Pods {
             backup,
             location,
             image: "operator",

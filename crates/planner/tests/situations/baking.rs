@@ -7,11 +7,11 @@ mod refresh;
 mod repair;
 mod unreadable;
 
-use guestcluster_api::spec::Image;
-use guestcluster_api::{GuestCluster, GuestClusterSpec};
-use guestcluster_planner::baking::BakeSettings;
-use guestcluster_planner::desired::Settings;
-use guestcluster_testkit::{Fault, Step, World, cluster};
+use guestcluster_api::spec::{GuestCluster, GuestClusterSpec, Image};
+use guestcluster_planner::model::baking::BakeSettings;
+use guestcluster_planner::model::desired::Settings;
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::{Fault, Step, World};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use rstest::rstest;
 use serde_json::{from_value, json};
@@ -194,7 +194,9 @@ fn minor_version_follows_the_newest_patch_of_its_class() {
             .unwrap();
     let resolve = |version: &str| {
         let spec = from_value(json!({ "classRef": { "name": "a" }, "version": version })).unwrap();
-        let merged = guestcluster_planner::class::merge(&spec, &class).ok()?.spec;
+        let merged = guestcluster_planner::fleet::class::merge(&spec, &class)
+            .ok()?
+            .spec;
         merged.image.is_baked().then_some(merged.version)
     };
     assert_eq!(resolve("v1.36").unwrap(), "v1.36.10");

@@ -1,11 +1,12 @@
 //! N+1 capacity and control-plane colocation.
 
-use guestcluster_api::spec::{CapacityPolicy, CapacityScope, CoLocation};
-use guestcluster_api::{GuestCluster, Reason, labels};
-use guestcluster_planner::action::Kind;
-use guestcluster_planner::observed::Quantity;
-use guestcluster_planner::{Action, Plan};
-use guestcluster_testkit::{ReconcileFault, World, guest_infra};
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::labels;
+use guestcluster_api::spec::{CapacityPolicy, CapacityScope, CoLocation, GuestCluster};
+use guestcluster_capacity::Quantity;
+use guestcluster_planner::model::action::{Action, Kind, Plan};
+use guestcluster_testkit::build::guest_infra;
+use guestcluster_testkit::world::{ReconcileFault, World};
 
 use super::{MAX_TICKS, assert_plan, prod, settled, until_planned, world};
 
@@ -99,7 +100,7 @@ fn enforce_blocks_creation_on_zone_shortfall() {
     few.run_until(20, |_, _| false);
     assert!(few.status().control_plane.machines.is_empty());
     let (plan, _) = few.dry_run();
-    let reported = |blocker: &guestcluster_planner::action::Blocker| {
+    let reported = |blocker: &guestcluster_planner::model::action::Blocker| {
         let lost = blocker.message.contains("If zone zone-0 fails");
         blocker.reason == Reason::ZoneLossNotSurvived && lost
     };

@@ -4,10 +4,13 @@
 
 use std::sync::Arc;
 
+use guestcluster_api::backup::GuestClusterBackup;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::restore::{RestorePhase, RestoreStatus};
-use guestcluster_api::{GuestCluster, GuestClusterBackup, Reason};
-use guestcluster_planner::class::{guest_status, refuse_restore, reject};
-use guestcluster_planner::desired::put_in_force;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::fleet::class::{refuse_restore, reject};
+use guestcluster_planner::model::revision::put_in_force;
+use guestcluster_planner::report::class::guest_status;
 use guestcluster_testkit::build::start;
 use rstest::rstest;
 use serde_json::{Value, from_value, json};

@@ -4,12 +4,14 @@
 
 mod daemon_sets;
 
+use guestcluster_api::class::GuestClusterClass;
+use guestcluster_api::rollout::GuestClusterRollout;
 use guestcluster_api::rollout::RolloutPhase::{
     self, Blocked, Completed, Halted, Paused, Soaking, Updating, WaitingForClass,
     WaitingForInfrastructure, WaitingForWindow,
 };
-use guestcluster_api::{GuestCluster, GuestClusterClass, GuestClusterRollout};
-use guestcluster_planner::class::rollout::{InfraVersions, Input, plan, releases};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::fleet::class::rollout::{InfraVersions, Input, plan, releases};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use rstest::rstest;
 use serde_json::{Value, from_value, json};

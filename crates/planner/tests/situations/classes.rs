@@ -4,12 +4,14 @@
 
 use std::sync::Arc;
 
-use guestcluster_api::{GuestCluster, GuestClusterClass, Reason};
-use guestcluster_planner::Desired;
-use guestcluster_planner::class::{
-    Admission, admit_existing, class_status, guest_status, merge, preview, reject,
+use guestcluster_api::class::GuestClusterClass;
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::fleet::class::{
+    Admission, admit_existing, class_status, merge, preview, reject,
 };
-use guestcluster_planner::desired::Settings;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::report::class::guest_status;
 use guestcluster_testkit::build::start;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use rstest::rstest;

@@ -2,12 +2,14 @@
 
 #![cfg(test)]
 
-use guestcluster_planner::action::Kind;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::gateway::Route;
-use guestcluster_planner::observed::{Observed, Probe};
-use guestcluster_planner::{Action, Desired, plan, render, report};
-use guestcluster_testkit::World;
+use guestcluster_planner::model::action::{Action, Kind};
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::digest::RENDER;
+use guestcluster_planner::model::gateway::Route;
+use guestcluster_planner::model::observed::{Observed, Probe};
+use guestcluster_planner::plan::plan;
+use guestcluster_planner::report;
+use guestcluster_testkit::world::World;
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -104,7 +106,7 @@ fn corrected_gateway_must_accept_its_own_hostname() {
 
     observed.secrets.remove("prod-kubeconfig").unwrap();
     assert!(!starts(&observed), "only the old route was accepted");
-    let digest = route["metadata"]["annotations"][render::RENDER].as_str();
+    let digest = route["metadata"]["annotations"][RENDER].as_str();
     observed.route.as_mut().unwrap().render = digest.map(str::to_owned);
     assert!(starts(&observed));
 }

@@ -4,8 +4,9 @@
 
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::spec::{Rotation, RotationStep};
-use guestcluster_planner::Action;
-use guestcluster_testkit::{Step, World, cluster};
+use guestcluster_planner::model::action::Action;
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::{Step, World};
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 
@@ -92,7 +93,7 @@ fn keeps_an_older_kubeconfig_until_the_new_group_is_bound() {
     assert_eq!(kinds(&observed), ["MintKubeconfig"]);
     let (mut unbound, mut guest) = (observed.clone(), observed.guest.known().unwrap().clone());
     guest.admin_group = None;
-    unbound.guest = guestcluster_planner::observed::Probe::Known(guest);
+    unbound.guest = guestcluster_planner::model::observed::Probe::Known(guest);
     assert_eq!(kinds(&unbound), ["BindAdmins"]);
 }
 
@@ -151,7 +152,7 @@ fn finishes_a_torn_step_before_it_creates_a_machine() {
     world.run_until(1, |_, _| true);
     let mut observed = world.observe();
     observed.secrets.get_mut("prod-sa").unwrap().keys =
-        guestcluster_planner::credentials::Keys::default();
+        guestcluster_planner::model::keys::Keys::default();
     let actions = world.dry_run_with(&observed).0.actions;
     let kinds: Vec<_> = actions.iter().map(Action::kind).collect();
     assert!(kinds.contains(&"RotateKeys"), "{kinds:?}");

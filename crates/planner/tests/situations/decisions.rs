@@ -11,11 +11,15 @@ mod selection;
 
 use std::sync::LazyLock;
 
-use guestcluster_api::status::MachineStatus;
-use guestcluster_api::{GuestClusterSpec, GuestClusterStatus, names};
-use guestcluster_planner::observed::{Etcd, EtcdMember, Guest, GuestNode, Probe, Vm, Vmi};
-use guestcluster_planner::{Action, Observed, Plan};
-use guestcluster_testkit::{World, cluster, guest_infra};
+use guestcluster_api::names;
+use guestcluster_api::spec::GuestClusterSpec;
+use guestcluster_api::status::{GuestClusterStatus, MachineStatus};
+use guestcluster_planner::model::action::{Action, Plan};
+use guestcluster_planner::model::observed::{
+    Etcd, EtcdMember, Guest, GuestNode, Observed, Probe, Vm, Vmi,
+};
+use guestcluster_testkit::build::{cluster, guest_infra};
+use guestcluster_testkit::world::World;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 

@@ -4,13 +4,13 @@
 
 use std::collections::BTreeSet;
 
-use guestcluster_api::GuestCluster;
-use guestcluster_api::spec::RotationStep;
-use guestcluster_planner::action::Kind;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::volumes::controller;
-use guestcluster_planner::{Desired, addons, render};
-use guestcluster_testkit::{Step, World};
+use guestcluster_api::spec::{GuestCluster, RotationStep};
+use guestcluster_planner::features::addons;
+use guestcluster_planner::manifests;
+use guestcluster_planner::manifests::csi::controller;
+use guestcluster_planner::model::action::Kind;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_testkit::world::{Step, World};
 use serde_json::{from_value, json};
 
 use super::{MAX_TICKS, prod, settled, world};
@@ -76,7 +76,7 @@ fn images_with(world: &World, mut settings: Settings) -> BTreeSet<String> {
     let desired = Desired::parse(world.cluster().unwrap(), &settings).unwrap();
     let mut observed = world.observe();
     observed.csi.snapshots.get_or_insert_default();
-    let mut objects = render::flannel(&desired, ("host", 6443));
+    let mut objects = manifests::flannel(&desired, ("host", 6443));
     objects.push(
         controller::object(&desired, &observed, Kind::Deployment)
             .unwrap()

@@ -3,8 +3,8 @@
 mod protection;
 
 use super::{assert_plan, prod, settled, until_planned};
-use guestcluster_planner::Action;
-use guestcluster_testkit::{ReconcileFault, Step, World};
+use guestcluster_planner::model::action::Action;
+use guestcluster_testkit::world::{ReconcileFault, Step, World};
 
 fn deleted(mut world: World) -> World {
     world.step(Step::DisconnectGuest);

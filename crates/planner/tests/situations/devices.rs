@@ -1,13 +1,12 @@
 //! Machines with GPUs or other host devices.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::spec::{Device, DeviceKind};
-use guestcluster_planner::action::Kind;
-use guestcluster_planner::observed::Quantity;
-use guestcluster_planner::{Action, Plan};
-use guestcluster_testkit::build::ClusterBuilder;
-use guestcluster_testkit::{ReconcileFault, World, cluster};
+use guestcluster_capacity::Quantity;
+use guestcluster_planner::model::action::{Action, Kind, Plan};
+use guestcluster_testkit::build::{ClusterBuilder, cluster};
+use guestcluster_testkit::world::{ReconcileFault, World};
 
 use super::{MAX_TICKS, assert_plan, world};
 
@@ -96,7 +95,7 @@ fn never_migrates_machine_with_devices() {
     world.start_maintenance(&source, CapacityPolicy::Enforce);
     let mut observed = world.observe();
     for vmi in observed.instances.values_mut() {
-        vmi.migratable = guestcluster_planner::observed::Migratable::Yes;
+        vmi.migratable = guestcluster_planner::model::observed::Migratable::Yes;
     }
     let (plan, _) = world.dry_run_with(&observed);
     assert!(!plan.actions.iter().any(migrates), "{:#?}", plan.actions);
@@ -113,7 +112,7 @@ fn eviction_waits_for_free_device() {
     world.run_until(50, |_, _| false);
     assert_eq!(host_of(&world), Some(source));
     let (plan, _) = world.dry_run();
-    let is_blocked = |blocker: &guestcluster_planner::action::Blocker| {
+    let is_blocked = |blocker: &guestcluster_planner::model::action::Blocker| {
         let named = blocker
             .message
             .contains(&format!("has 0 {GPU} allocatable, the machine needs 1"));

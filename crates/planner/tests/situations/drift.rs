@@ -4,10 +4,14 @@
 
 use guestcluster_api::labels;
 use guestcluster_api::spec::EndpointType;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::drift::{Finding, Managed, State, compare, managed};
-use guestcluster_planner::{Desired, Observed, render};
-use guestcluster_testkit::{World, cluster};
+use guestcluster_planner::facts::drift::{managed, manifest};
+use guestcluster_planner::features::drift::compare;
+use guestcluster_planner::manifests;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::drift::{Finding, Managed, State};
+use guestcluster_planner::model::observed::Observed;
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::World;
 use rstest::rstest;
 use serde_json::json;
 
@@ -113,8 +117,8 @@ fn keeps_in_sync_until_a_restarted_operator_has_read_every_object() {
 fn detects_resized_vm() {
     let world = migratable();
     let (desired, object) = (desired(&world), Managed::Vm("prod-cp-1".into()));
-    let manifest = object.manifest(&desired, &world.observe()).unwrap();
-    let mut vm = render::virtual_machine(&desired, &desired.pools[0], "prod-cp-1", None).body;
+    let manifest = manifest(&object, &desired, &world.observe()).unwrap();
+    let mut vm = manifests::virtual_machine(&desired, &desired.pools[0], "prod-cp-1", None).body;
     assert_eq!(compare(&manifest, Some(&vm)), State::Matches);
     vm["spec"]["template"]["spec"]["domain"]["memory"]["guest"] = json!("2Gi");
     assert!(compare(&manifest, Some(&vm)).has_drifted());

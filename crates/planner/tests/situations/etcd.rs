@@ -2,10 +2,13 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use guestcluster_planner::Action;
-use guestcluster_planner::action::EtcdOperation::{self, Compact, Defragment, Disarm};
-use guestcluster_planner::observed::{AlarmKind, Etcd, EtcdAlarm, EtcdDatabase, Observed, Probe};
-use guestcluster_testkit::{World, cluster};
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::action::EtcdOperation::{self, Compact, Defragment, Disarm};
+use guestcluster_planner::model::observed::{
+    AlarmKind, Etcd, EtcdAlarm, EtcdDatabase, Observed, Probe,
+};
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::World;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use rstest::rstest;
 

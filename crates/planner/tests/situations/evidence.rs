@@ -1,9 +1,8 @@
 //! Conditions are not True on old or partial evidence.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use guestcluster_planner::Observed;
-use guestcluster_planner::observed::Probe;
-use guestcluster_testkit::World;
+use guestcluster_planner::model::observed::{Observed, Probe};
+use guestcluster_testkit::world::World;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use rstest::rstest;
 use serde_json::json;

@@ -1,9 +1,8 @@
 //! A component exits on a new machine while kubeadm still waits for it.
 
 use guestcluster_api::quoted::omit;
-use guestcluster_planner::Observed;
-use guestcluster_planner::observed::Probe;
-use guestcluster_testkit::World;
+use guestcluster_planner::model::observed::{Observed, Probe};
+use guestcluster_testkit::world::World;
 use rstest::rstest;
 
 use super::{prod, settled, until, world};

@@ -3,11 +3,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use guestcluster_api::GuestClusterStatus;
-use guestcluster_planner::action::Kind;
-use guestcluster_planner::observed::{EtcdMember, Observed, Probe};
-use guestcluster_planner::{Action, Plan};
-use guestcluster_testkit::{ReconcileFault, Step, World, cluster};
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_planner::model::action::{Action, Kind, Plan};
+use guestcluster_planner::model::observed::{EtcdMember, Observed, Probe};
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::{ReconcileFault, Step, World};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;

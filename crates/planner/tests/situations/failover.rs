@@ -2,8 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use guestcluster_planner::Action;
-use guestcluster_planner::observed::{Observed, Probe};
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::observed::{Observed, Probe};
 use rstest::rstest;
 
 use super::etcd::etcd;
@@ -65,15 +65,15 @@ fn only_api_server_may_be_slow(
     #[case] is_lab: bool,
     #[case] (timeout, failures): (u32, u32),
 ) {
-    use guestcluster_planner::desired::Settings;
-    use guestcluster_planner::{Desired, render};
+    use guestcluster_planner::manifests;
+    use guestcluster_planner::model::desired::{Desired, Settings};
 
     let mut cluster = super::prod().control_plane(replicas).build();
     if is_lab {
         cluster.spec.profile = guestcluster_api::spec::Profile::Lab;
     }
     let (desired, _) = Desired::parse_partial(&cluster, &Settings::default());
-    let vm = render::virtual_machine(&desired, &desired.pools[0], "prod-cp-1", None);
+    let vm = manifests::virtual_machine(&desired, &desired.pools[0], "prod-cp-1", None);
     let probe = &vm.body["spec"]["template"]["spec"]["readinessProbe"];
     assert_eq!(probe["timeoutSeconds"], timeout);
     assert_eq!(probe["failureThreshold"], failures);

@@ -2,10 +2,10 @@
 
 use super::{assert_plan, prod, settled, until, until_planned, world};
 use guestcluster_api::spec::{Disk, EndpointType};
-use guestcluster_planner::Action;
-use guestcluster_planner::action::{Kind, Object};
-use guestcluster_planner::observed::{Observed, Probe};
-use guestcluster_testkit::{Fault, ReconcileFault, Step, World, cluster};
+use guestcluster_planner::model::action::{Action, Kind, Object};
+use guestcluster_planner::model::observed::{Observed, Probe};
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::{Fault, ReconcileFault, Step, World};
 
 /// Power-cycles a joining control-plane machine, before or after its promotion to voter.
 fn interrupted_join(voter: bool) -> World {
@@ -29,13 +29,13 @@ fn cleans_up_failed_learner() {
         matches!(action, Action::RemoveEtcdMember { .. })
     });
     assert_plan!("join_failed_as_learner", world);
-    let is_vm = |action: &Action| matches!(action, Action::Delete { object, .. } if object.kind == guestcluster_planner::action::Kind::VirtualMachine);
+    let is_vm = |action: &Action| matches!(action, Action::Delete { object, .. } if object.kind == guestcluster_planner::model::action::Kind::VirtualMachine);
     until_planned(&mut world, is_vm);
     assert_plan!("join_failed_and_learner_removed", world);
     let deletion = world.dry_run().0.actions.into_iter().find(is_vm).unwrap();
     let event = deletion.describe();
     assert!(event.ends_with("the first boot was interrupted"), "{event}");
-    let is_disk = |action: &Action| matches!(action, Action::Delete { object, .. } if object.kind == guestcluster_planner::action::Kind::DataVolume);
+    let is_disk = |action: &Action| matches!(action, Action::Delete { object, .. } if object.kind == guestcluster_planner::model::action::Kind::DataVolume);
     until_planned(&mut world, is_disk);
     assert_plan!("failed_machine_cleanup", world);
 }

@@ -3,7 +3,7 @@
 #![cfg(test)]
 
 use guestcluster_api::labels::GUEST_SERVICE;
-use guestcluster_planner::observed::Probe;
+use guestcluster_planner::model::observed::Probe;
 use rstest::rstest;
 use serde_json::json;
 

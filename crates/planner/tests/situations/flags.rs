@@ -2,12 +2,11 @@
 
 #![cfg(test)]
 
-use guestcluster_api::GuestClusterStatus;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::preview::{Change, preview};
-use guestcluster_planner::{Desired, render};
-use guestcluster_testkit::build::start;
-use guestcluster_testkit::cluster;
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_planner::fleet::preview::{Change, preview};
+use guestcluster_planner::manifests;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_testkit::build::{cluster, start};
 use rstest::rstest;
 use serde_json::{Value, from_value, json};
 
@@ -83,7 +82,7 @@ fn named_files_are_mounted(
         json!([{ "path": "/etc/c/secret", "secretKeyRef": { "name": "s", "key": "k" } }]);
     let desired = desired(&spec);
     let [control_plane, worker] =
-        [0, 1].map(|pool| render::bootstrap_options(&desired, &desired.pools[pool], None).files);
+        [0, 1].map(|pool| manifests::bootstrap_options(&desired, &desired.pools[pool], None).files);
     assert!(worker.is_empty());
     let mut found = Vec::new();
     for file in &control_plane[inline.len()..] {
@@ -112,7 +111,7 @@ fn patch_of_unknown_content_keeps_its_mounts(#[case] target: &str, #[case] added
     let file = |path| json!({ "path": path, "configMapKeyRef": { "name": "c", "key": "k" } });
     spec["controlPlane"]["node"]["files"] = json!(paths.map(file));
     let desired = desired(&spec);
-    let options = render::bootstrap_options(&desired, &desired.pools[0], None);
+    let options = manifests::bootstrap_options(&desired, &desired.pools[0], None);
     assert_eq!(options.files.len(), added);
 }
 
@@ -141,7 +140,7 @@ fn plan_warns_of_a_new_issuer_only_on_a_running_guest() {
 fn plan_warns_of_every_api_server_flag_that_hardening_sets() {
     let security = json!({ "hardened": true });
     let hardened = desired(&json!({ "security": security }));
-    let mut flags = render::bootstrap_options(&hardened, &hardened.pools[0], None)
+    let mut flags = manifests::bootstrap_options(&hardened, &hardened.pools[0], None)
         .api_server
         .args();
     // With this flag, the spec is invalid.

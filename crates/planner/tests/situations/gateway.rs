@@ -2,8 +2,9 @@
 
 #![cfg(test)]
 
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::{Desired, plan, report};
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::plan::plan;
+use guestcluster_planner::report;
 use serde_json::json;
 
 use super::spec::{assert_has, condition, merge, objects};

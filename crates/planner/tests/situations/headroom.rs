@@ -1,10 +1,12 @@
 //! How many more guests fit, and what their Nodes offer.
 
 use guestcluster_api::spec::CapacityScope;
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::n_plus_one::{Fleet, unscheduled_machine};
-use guestcluster_planner::observed::Quantity;
+use guestcluster_capacity::Quantity;
+use guestcluster_planner::facts::n_plus_one::unscheduled_machine;
+use guestcluster_planner::fleet::headroom;
+use guestcluster_planner::manifests::allocatable::allocatable;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::n_plus_one::Fleet;
 use guestcluster_testkit::build::guest_infra;
 use rstest::rstest;
 
@@ -24,7 +26,7 @@ fn counts_copies(
 ) {
     let guest = Desired::parse(&prod().build(), &Settings::default()).unwrap();
     let (infra, mut fleet) = (guest_infra(hosts), Fleet::default());
-    let headroom = fleet.headroom(&guest, failure, &infra.hosts, &infra.usage);
+    let headroom = headroom::headroom(&fleet, &guest, failure, &infra.hosts, &infra.usage);
     assert_eq!(headroom.guests, expected);
     let limit = headroom.limited_by.unwrap();
     assert!(expected == 0 || limit.contains("3.895"), "{limit}");
@@ -33,9 +35,7 @@ fn counts_copies(
     unschedulable.requests = unschedulable.requests.with("cpu", Quantity::units(99));
     fleet.machines.push(unschedulable);
     assert_eq!(
-        fleet
-            .headroom(&guest, failure, &infra.hosts, &infra.usage)
-            .guests,
+        headroom::headroom(&fleet, &guest, failure, &infra.hosts, &infra.usage).guests,
         expected
     );
 }
@@ -44,7 +44,8 @@ fn counts_copies(
 fn inconclusive_search_yields_a_lower_bound() {
     let guest = Desired::parse(&prod().build(), &Settings::default()).unwrap();
     let infra = guest_infra(40);
-    let found = Fleet::default().headroom(
+    let found = headroom::headroom(
+        &Fleet::default(),
         &guest,
         Some(CapacityScope::Host),
         &infra.hosts,
@@ -65,7 +66,7 @@ fn allocatable_excludes_kernel_reservations_and_eviction_threshold() {
             .insert("cpu".into(), "500m".into());
     });
     let guest = Desired::parse(&cluster.build(), &Settings::default()).unwrap();
-    let worker = guest.allocatable(&guest.pools[1]);
+    let worker = allocatable(&guest, &guest.pools[1]);
     assert_eq!(worker.of("cpu").milli(), 4000 - 140 - 500);
     assert_eq!(worker.of("memory").ceil() >> 20, 8192 - 259 - 512 - 256);
 }

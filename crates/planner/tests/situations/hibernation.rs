@@ -3,8 +3,8 @@
 #![cfg(test)]
 
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_planner::Action;
-use guestcluster_testkit::{Fault, ReconcileFault, Step, World};
+use guestcluster_planner::model::action::Action;
+use guestcluster_testkit::world::{Fault, ReconcileFault, Step, World};
 use k8s_openapi::jiff::SignedDuration;
 
 use super::spec::{assert_has, condition};

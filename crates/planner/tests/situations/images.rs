@@ -1,11 +1,10 @@
 //! Golden images: StorageProfiles, CDI releases and shared sources.
 
-use guestcluster_planner::Action;
-use guestcluster_planner::desired::{Desired, Settings};
-use guestcluster_planner::observed::{
-    SelectorKey, SelectorOperator, SelectorRequirement, Volume, VolumeAffinity,
-};
-use guestcluster_planner::render;
+use guestcluster_placement::{SelectorKey, SelectorOperator, SelectorRequirement, VolumeAffinity};
+use guestcluster_planner::manifests;
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::observed::Volume;
 use serde_json::json;
 
 use super::spec::{assert_has, condition, guest, objects, run};
@@ -81,7 +80,7 @@ fn a_source_that_may_reach_other_namespaces_needs_the_label() {
 fn a_guest_of_the_first_release_keeps_its_golden_image() {
     let name = |patch| {
         let desired = Desired::parse(&guest(patch), &Settings::default()).unwrap();
-        render::golden_name_for(&desired, &desired.pools[0])
+        manifests::golden_name_for(&desired, &desired.pools[0])
     };
     let (plain, shared) = (
         json!({}),
@@ -89,7 +88,7 @@ fn a_guest_of_the_first_release_keeps_its_golden_image() {
     );
     let mut world = settled(guest(&shared));
     world.edit(|guest| guest.spec.control_plane.replicas = 3);
-    world.reconcile(guestcluster_testkit::ReconcileFault::None);
+    world.reconcile(guestcluster_testkit::world::ReconcileFault::None);
     let mut observed = world.observe();
     let image = observed.disks.remove(&name(&shared)).unwrap();
     observed.disks.insert(name(&plain), image);
@@ -157,7 +156,7 @@ fn a_host_local_image_is_copied() {
 
 #[test]
 fn old_image_stays_until_the_new_one_is_imported() {
-    let images = |world: &guestcluster_testkit::World| {
+    let images = |world: &guestcluster_testkit::world::World| {
         world
             .object_names()
             .iter()
@@ -165,7 +164,7 @@ fn old_image_stays_until_the_new_one_is_imported() {
             .count()
     };
     let mut world = super::settled(super::cluster("prod").build()).with_controllers();
-    world.set(guestcluster_testkit::Fault::ImageBroken, true);
+    world.set(guestcluster_testkit::world::Fault::ImageBroken, true);
     world.edit(|cluster| cluster.spec.image.registry = Some("example.com/node:2".to_owned()));
     world.run_until(20, |_, _| false);
     assert_eq!(images(&world), 2);

@@ -1,8 +1,9 @@
 //! Behaviour of real storage, networks and KubeVirt releases that the operator must allow for.
 
-use guestcluster_planner::Action;
-use guestcluster_planner::observed::{Probe, Vmi, Volume, VolumeAffinity};
-use guestcluster_testkit::{Fault, World};
+use guestcluster_placement::VolumeAffinity;
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::observed::{Probe, Vmi, Volume};
+use guestcluster_testkit::world::{Fault, World};
 use k8s_openapi::jiff::SignedDuration;
 use serde_json::{Value, json};
 

@@ -4,12 +4,12 @@
 
 use std::sync::Arc;
 
-use guestcluster_planner::action::Kind;
-use guestcluster_planner::cidr::Cidr;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::observed::Probe;
-use guestcluster_planner::{Action, Desired, Observed, render};
-use guestcluster_testkit::{ReconcileFault, World};
+use guestcluster_planner::manifests;
+use guestcluster_planner::model::action::{Action, Kind};
+use guestcluster_planner::model::cidr::Cidr;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::observed::{Observed, Probe};
+use guestcluster_testkit::world::{ReconcileFault, World};
 use k8s_openapi::api::networking::v1::NetworkPolicySpec;
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -51,7 +51,8 @@ fn policy(world: &World, observed: &Observed, chart: &Value) -> Value {
         ..Settings::default()
     };
     let desired = Desired::parse(world.cluster().unwrap(), &settings).unwrap();
-    render::network_policy(&desired, observed).map_or(Value::Null, |own| own.body["spec"].clone())
+    manifests::network_policy::network_policy(&desired, observed)
+        .map_or(Value::Null, |own| own.body["spec"].clone())
 }
 
 fn policy_of(spec: &Value) -> Value {

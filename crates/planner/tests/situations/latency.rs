@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use guestcluster_testkit::Step;
+use guestcluster_testkit::world::Step;
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 

@@ -2,9 +2,9 @@
 
 #![cfg(test)]
 
-use guestcluster_planner::Action;
-use guestcluster_planner::observed::{Components, Observed, Refusal};
-use guestcluster_testkit::{ReconcileFault, World};
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::observed::{Components, Observed, Refusal};
+use guestcluster_testkit::world::{ReconcileFault, World};
 use rstest::rstest;
 
 use super::spec::{assert_has, condition};

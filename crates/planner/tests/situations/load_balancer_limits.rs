@@ -2,12 +2,15 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::drift::Managed;
-use guestcluster_planner::load_balancers::{mirrors, published_ports};
-use guestcluster_planner::observed::Probe;
-use guestcluster_planner::{Action, Desired, render};
-use guestcluster_testkit::World;
+use guestcluster_planner::facts::drift::manifest;
+use guestcluster_planner::manifests;
+use guestcluster_planner::manifests::mirrors::{mirrors, published_ports};
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::digest::RENDER;
+use guestcluster_planner::model::drift::Managed;
+use guestcluster_planner::model::observed::Probe;
+use guestcluster_testkit::world::World;
 use rstest::rstest;
 use serde_json::{Value, json};
 
@@ -123,8 +126,8 @@ fn mirror_from_before_the_limit_still_follows_its_service() {
     let live = (30000..30120).map(|port| ("TCP".to_owned(), port));
     observed.services.get_mut(&name).unwrap().mirrored_ports = Some(live.collect());
     let desired = Desired::parse(world.cluster().unwrap(), &Settings::default()).unwrap();
-    let policy = render::network_policy(&desired, &observed).unwrap();
-    let digest = policy.body["metadata"]["annotations"][render::RENDER].as_str();
+    let policy = manifests::network_policy::network_policy(&desired, &observed).unwrap();
+    let digest = policy.body["metadata"]["annotations"][RENDER].as_str();
     let live = observed.network_policies.get_mut(&policy.name).unwrap();
     live.render = digest.map(str::to_owned);
     for (numbers, is_applied) in [(1..121, true), (0..121, false)] {
@@ -158,7 +161,7 @@ fn forced_cluster_policy_still_selects_only_local_backends() {
     let mut settings = Settings::default();
     settings.load_balancers.force_cluster_traffic_policy = true;
     let desired = Desired::parse(world.cluster().unwrap(), &settings).unwrap();
-    let forced = Managed::Mirror(mirror.name).manifest(&desired, &world.observe());
+    let forced = manifest(&Managed::Mirror(mirror.name), &desired, &world.observe());
     let forced = &forced.unwrap()["spec"];
     assert_eq!(forced["externalTrafficPolicy"], "Cluster");
     assert_eq!(forced["selector"], mirror.body["spec"]["selector"]);
@@ -206,7 +209,7 @@ fn only_a_fixed_address_is_marked_for_pools_and_kube_vip() {
         let (name, mut observed) = (planned_mirror(&world).name, world.observe());
         observed.services.get_mut(&name).unwrap().load_balancer = vec!["198.51.100.9".to_owned()];
         let desired = Desired::parse(world.cluster().unwrap(), &Settings::default()).unwrap();
-        let mirror = Managed::Mirror(name).manifest(&desired, &observed).unwrap();
+        let mirror = manifest(&Managed::Mirror(name), &desired, &observed).unwrap();
         let metadata = &mirror["metadata"];
         assert_eq!(
             metadata["labels"]["guestcluster.dev/fixed-address"] == "true",

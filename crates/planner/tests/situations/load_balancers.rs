@@ -6,16 +6,15 @@ use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::labels;
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::spec::Topology;
-use guestcluster_planner::action::Object;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::load_balancers::backends::candidates;
-use guestcluster_planner::load_balancers::{
-    GuestService, Limits, ServiceStatus, mirrors, published_ports,
-};
-use guestcluster_planner::observed::Probe;
-use guestcluster_planner::{Action, Desired};
-use guestcluster_testkit::build::ClusterBuilder;
-use guestcluster_testkit::{Fault, ReconcileFault, World, cluster};
+use guestcluster_planner::facts::backends::candidates;
+use guestcluster_planner::manifests::mirrors::{mirrors, published_ports};
+use guestcluster_planner::model::action::{Action, Object};
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::load_balancers::guest_service::{GuestService, ServiceStatus};
+use guestcluster_planner::model::load_balancers::limits::Limits;
+use guestcluster_planner::model::observed::Probe;
+use guestcluster_testkit::build::{ClusterBuilder, cluster};
+use guestcluster_testkit::world::{Fault, ReconcileFault, World};
 use rstest::rstest;
 use serde_json::{Value, json};
 

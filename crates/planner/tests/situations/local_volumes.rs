@@ -2,11 +2,12 @@
 
 #![cfg(test)]
 
-use guestcluster_api::GuestClusterSpec;
 use guestcluster_api::requests::Request;
-use guestcluster_planner::observed::Probe;
-use guestcluster_planner::{Action, Observed};
-use guestcluster_testkit::{Step, World, cluster};
+use guestcluster_api::spec::GuestClusterSpec;
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::observed::{Observed, Probe};
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::{Step, World};
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 

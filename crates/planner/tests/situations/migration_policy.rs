@@ -3,9 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use super::{prod, settled, until, until_planned, world};
-use guestcluster_planner::Action;
-use guestcluster_planner::action::Kind;
-use guestcluster_testkit::{Fault, ReconcileFault, World};
+use guestcluster_planner::model::action::{Action, Kind};
+use guestcluster_testkit::world::{Fault, ReconcileFault, World};
 
 const POLICY: &str = "tenant-a.prod";
 

@@ -2,11 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::mtu::Measurement;
-use guestcluster_planner::observed::Probe;
-use guestcluster_planner::{Desired, render, report};
-use guestcluster_testkit::cluster;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::mtu::Measurement;
+use guestcluster_planner::model::observed::Probe;
+use guestcluster_planner::{manifests, report};
+use guestcluster_testkit::build::cluster;
 use rstest::rstest;
 
 use super::settled;
@@ -77,7 +77,7 @@ fn the_sites_mtu_is_a_default_that_replaces_no_machine(
             },
         )
         .unwrap();
-        render::virtual_machine(&desired, &desired.pools[0], "prod-cp-1", None).body
+        manifests::virtual_machine(&desired, &desired.pools[0], "prod-cp-1", None).body
     });
     assert_eq!(before["metadata"], after["metadata"]);
     assert_has(&after.to_string(), expected);

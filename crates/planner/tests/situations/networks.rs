@@ -4,13 +4,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use guestcluster_api::{GuestCluster, Reason, labels};
-use guestcluster_planner::Action;
-use guestcluster_planner::action::Kind;
-use guestcluster_planner::machines::recorded;
-use guestcluster_planner::networks::{AddressClaim, NicRecord};
-use guestcluster_planner::observed::Probe;
-use guestcluster_testkit::World;
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::labels;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::facts::machines::recorded;
+use guestcluster_planner::model::action::{Action, Kind};
+use guestcluster_planner::model::networks::{AddressClaim, NicRecord};
+use guestcluster_planner::model::observed::Probe;
+use guestcluster_testkit::world::World;
 use rstest::rstest;
 use serde_json::{Value, from_value, json};
 

@@ -3,9 +3,10 @@
 #![cfg(test)]
 
 use guestcluster_api::spec::KubeletCertificates;
-use guestcluster_planner::Observed;
+use guestcluster_planner::model::observed::Observed;
+use guestcluster_testkit::build::cluster;
 use guestcluster_testkit::pairs::settle;
-use guestcluster_testkit::{ReconcileFault, World, cluster};
+use guestcluster_testkit::world::{ReconcileFault, World};
 use rstest::rstest;
 
 use super::spec::condition;

@@ -1,8 +1,10 @@
 //! Edits of a pool's labels and taints.
 
-use guestcluster_planner::Action;
-use guestcluster_planner::node_update::{NodeUpdate, parse_taint};
-use guestcluster_testkit::{World, cluster};
+use guestcluster_planner::facts::node_update::parse_taint;
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::node_update::NodeUpdate;
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::World;
 
 use super::spec::{assert_has, condition};
 use super::{MAX_TICKS, settled, until, world};

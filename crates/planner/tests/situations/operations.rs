@@ -2,11 +2,11 @@
 
 #![cfg(test)]
 
-use guestcluster_api::ConditionType;
+use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::spec::DiskPolicy;
 use guestcluster_testkit::pairs::{guest, settle};
-use guestcluster_testkit::{Fault, RestoreKind, Step, World};
+use guestcluster_testkit::world::{Fault, RestoreKind, Step, World};
 use rstest::rstest;
 
 use super::spec::{assert_has, condition};
@@ -227,7 +227,7 @@ fn post_kubeadm_commands_finish_first(
 
 #[rstest]
 fn failing_machines_hibernate(
-    #[values(world, settled)] start: fn(guestcluster_api::GuestCluster) -> World,
+    #[values(world, settled)] start: fn(guestcluster_api::spec::GuestCluster) -> World,
 ) {
     let mut world = start(prod().build());
     world.step(Step::BreakBootstrap(true));
@@ -251,7 +251,7 @@ fn resume_that_does_not_end_is_reported() {
     play(&mut world, &[Step::Hibernate(false)]);
     settle(&mut world);
     assert!(
-        !guestcluster_planner::hibernation::is_dormant(&world.status()),
+        !guestcluster_planner::facts::mode::is_dormant(&world.status()),
         "alerts stay silent"
     );
 }

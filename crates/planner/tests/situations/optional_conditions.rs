@@ -2,10 +2,12 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use guestcluster_api::{GuestClusterSpec, GuestClusterStatus};
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::{Desired, report};
-use guestcluster_testkit::{ReconcileFault, cluster};
+use guestcluster_api::spec::GuestClusterSpec;
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::report;
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::ReconcileFault;
 use rstest::rstest;
 
 use super::settled;

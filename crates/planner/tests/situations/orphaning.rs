@@ -1,10 +1,12 @@
 //! `--cascade=orphan`, and taking a guest back.
 
-use guestcluster_api::{GuestClusterStatus, labels};
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::observed::{Observed, Predecessor, Probe};
-use guestcluster_planner::{Action, Desired, Plan, render};
-use guestcluster_testkit::World;
+use guestcluster_api::labels;
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_planner::manifests;
+use guestcluster_planner::model::action::{Action, Plan};
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::observed::{Observed, Predecessor, Probe};
+use guestcluster_testkit::world::World;
 
 use super::{prod, settled, world};
 
@@ -127,7 +129,7 @@ fn take_back_changes_only_owners() {
         Some("uid-of-prod")
     );
     let desired = Desired::parse(world.cluster().unwrap(), &Settings::default()).unwrap();
-    let service = render::endpoint_service(&desired).body;
+    let service = manifests::endpoint_service(&desired).body;
     assert_eq!(
         service["spec"]["selector"][labels::CLUSTER_UID],
         "uid-of-prod"
@@ -156,6 +158,6 @@ fn classed_guest_records_its_immutable_fields_once() {
         class.requested = Some(cluster.spec.clone().into());
     });
     assert_eq!(kinds(&world, &world.observe()), ["Annotate"; 2]);
-    world.reconcile(guestcluster_testkit::ReconcileFault::None);
+    world.reconcile(guestcluster_testkit::world::ReconcileFault::None);
     assert!(kinds(&world, &world.observe()).is_empty());
 }

@@ -2,10 +2,9 @@
 
 use super::requests::assert_says;
 use super::{assert_plan, prod, until_planned, world};
-use guestcluster_api::GuestClusterSpec;
-use guestcluster_api::spec::NodeFile;
-use guestcluster_planner::Action;
-use guestcluster_testkit::World;
+use guestcluster_api::spec::{GuestClusterSpec, NodeFile};
+use guestcluster_planner::model::action::Action;
+use guestcluster_testkit::world::World;
 
 /// Returns a cluster with its finalizer, after applying `change` to the infrastructure.
 fn with_infra(change: impl FnOnce(&mut World)) -> World {
@@ -107,8 +106,9 @@ fn reports_cordoned_host() {
 
 #[test]
 fn refuses_overlay_port_of_the_infrastructure() {
-    use guestcluster_planner::desired::Settings;
-    use guestcluster_planner::{Desired, decide, render};
+    use guestcluster_planner::facts::preflight;
+    use guestcluster_planner::manifests;
+    use guestcluster_planner::model::desired::{Desired, Settings};
 
     let settings = Settings {
         infra_overlay_ports: vec![8572],
@@ -116,8 +116,9 @@ fn refuses_overlay_port_of_the_infrastructure() {
     };
     let mut guest = super::prod().migratable().build();
     let world = super::world(guest.clone());
-    let error =
-        |desired: &Desired| decide::preflight_error(desired, &world.observe(), &world.dry_run().1);
+    let error = |desired: &Desired| {
+        preflight::preflight_error(desired, &world.observe(), &world.dry_run().1)
+    };
     let desired = Desired::parse(&guest, &settings).unwrap();
     assert_eq!(
         error(&desired).unwrap().reason.as_str(),
@@ -127,8 +128,8 @@ fn refuses_overlay_port_of_the_infrastructure() {
     guest.spec.network.overlay_port = Some(8573);
     let desired = Desired::parse(&guest, &settings).unwrap();
     assert_eq!(error(&desired), None);
-    let service = render::address_service(&desired, &desired.pools[0], "prod-cp-1").body;
-    for rendered in [service, render::flannel(&desired, ("a", 1)).into()] {
+    let service = manifests::address_service(&desired, &desired.pools[0], "prod-cp-1").body;
+    for rendered in [service, manifests::flannel(&desired, ("a", 1)).into()] {
         assert!(rendered.to_string().contains(":8573"), "{rendered}");
     }
 }

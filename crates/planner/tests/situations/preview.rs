@@ -4,13 +4,12 @@
 
 mod losses;
 
-use guestcluster_api::spec::CapacityPolicy;
-use guestcluster_api::{GuestCluster, GuestClusterSpec};
-use guestcluster_planner::action::Kind;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::preview::{Change, Operation, Preview, preview};
-use guestcluster_planner::{Action, Desired};
-use guestcluster_testkit::{ReconcileFault, World, cluster};
+use guestcluster_api::spec::{CapacityPolicy, GuestCluster, GuestClusterSpec};
+use guestcluster_planner::fleet::preview::{Change, Operation, Preview, preview};
+use guestcluster_planner::model::action::{Action, Kind};
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::{ReconcileFault, World};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use rstest::rstest;
 use serde_json::json;

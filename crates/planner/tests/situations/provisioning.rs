@@ -2,8 +2,9 @@
 
 use super::{assert_plan, prod, settled, until, until_planned, world};
 use guestcluster_api::spec::{Profile, Topology};
-use guestcluster_planner::Action;
-use guestcluster_testkit::{Fault, cluster};
+use guestcluster_planner::model::action::Action;
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::Fault;
 
 #[test]
 fn adds_finalizer_first() {
@@ -26,7 +27,7 @@ fn waits_for_load_balancer_address() {
     world.set(Fault::NoLoadBalancer, true);
     for _ in 0..5 {
         world.advance(1);
-        world.reconcile(guestcluster_testkit::ReconcileFault::None);
+        world.reconcile(guestcluster_testkit::world::ReconcileFault::None);
     }
     assert_plan!("endpoint_pending", world);
 }
@@ -37,7 +38,7 @@ fn reports_failed_image_import() {
     world.set(Fault::ImageBroken, true);
     for _ in 0..10 {
         world.advance(1);
-        world.reconcile(guestcluster_testkit::ReconcileFault::None);
+        world.reconcile(guestcluster_testkit::world::ReconcileFault::None);
     }
     assert_plan!("image_import_fails", world);
 }
@@ -127,7 +128,7 @@ fn lab_waits_for_a_host() {
         let (plan, _) = world.dry_run();
         plan.holds
             .iter()
-            .any(|blocker| blocker.reason == guestcluster_api::Reason::TooFewHosts)
+            .any(|blocker| blocker.reason == guestcluster_api::conditions::Reason::TooFewHosts)
     });
     assert_plan!("lab_without_a_host", world);
 }

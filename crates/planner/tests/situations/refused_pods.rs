@@ -6,10 +6,11 @@ use std::cell::RefCell;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
-use guestcluster_planner::addons::inventory::{Inventory, ObjectId};
-use guestcluster_planner::addons::manifest::{Usage, parse};
-use guestcluster_planner::addons::sync::{GuestObjects, sync};
-use guestcluster_planner::addons::{Addon, Request, Source};
+use guestcluster_planner::features::addons::guest_objects::GuestObjects;
+use guestcluster_planner::features::addons::inventory::{Inventory, ObjectId};
+use guestcluster_planner::features::addons::manifest::{Usage, parse};
+use guestcluster_planner::features::addons::sync::sync;
+use guestcluster_planner::model::addons::{Addon, Request, Source};
 use kube::core::Status;
 use rstest::rstest;
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Writes that an API server keeps rejecting.
 
-use guestcluster_planner::Action;
-use guestcluster_testkit::ReconcileFault;
+use guestcluster_planner::model::action::Action;
+use guestcluster_testkit::world::ReconcileFault;
 use rstest::rstest;
 use serde_json::json;
 

@@ -1,10 +1,10 @@
 //! The machines of a pool that is no longer in the spec.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use guestcluster_api::Reason;
-use guestcluster_planner::observed::{GuestPod, Probe};
-use guestcluster_planner::{Action, Observed};
-use guestcluster_testkit::{ReconcileFault, World};
+use guestcluster_api::conditions::Reason;
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::observed::{GuestPod, Observed, Probe};
+use guestcluster_testkit::world::{ReconcileFault, World};
 use k8s_openapi::jiff::SignedDuration;
 
 use super::{MAX_TICKS, prod, settled, until_planned};

@@ -2,12 +2,11 @@
 
 use guestcluster_api::names::endpoint_service;
 use guestcluster_api::spec::Topology;
-use guestcluster_planner::action::Kind;
-use guestcluster_planner::observed::{Observed, Probe};
-use guestcluster_planner::{Action, Blocker};
-use guestcluster_testkit::build::guest_infra;
+use guestcluster_planner::model::action::{Action, Blocker, Kind};
+use guestcluster_planner::model::observed::{Observed, Probe};
+use guestcluster_testkit::build::{cluster, guest_infra};
 use guestcluster_testkit::model::RECONCILE;
-use guestcluster_testkit::{Step, Transition, World, cluster};
+use guestcluster_testkit::world::{Step, Transition, World};
 use rstest::rstest;
 
 use super::{MAX_TICKS, prod, settled, world};

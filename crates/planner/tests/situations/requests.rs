@@ -6,11 +6,12 @@ mod drains;
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::ConditionType;
+use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::requests::Request::{self, Replace, Restart};
-use guestcluster_planner::Action;
-use guestcluster_testkit::{ReconcileFault, RestoreKind, Step, World, cluster};
+use guestcluster_planner::model::action::Action;
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::{ReconcileFault, RestoreKind, Step, World};
 use rstest::rstest;
 
 use super::{MAX_TICKS, settled, until, until_planned};

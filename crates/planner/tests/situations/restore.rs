@@ -11,9 +11,9 @@ use guestcluster_api::restore::RestorePhase::{
 };
 use guestcluster_api::restore::RestoreRequest;
 use guestcluster_api::spec::CapacityPolicy;
-use guestcluster_planner::action::{Action, EtcdOperation};
-use guestcluster_planner::observed::{AlarmKind, Etcd, EtcdAlarm, Probe};
-use guestcluster_testkit::{Fault, ReconcileFault, Step, World};
+use guestcluster_planner::model::action::{Action, EtcdOperation};
+use guestcluster_planner::model::observed::{AlarmKind, Etcd, EtcdAlarm, Probe};
+use guestcluster_testkit::world::{Fault, ReconcileFault, Step, World};
 
 use super::{MAX_TICKS, prod, settled, until, until_planned};
 

@@ -2,11 +2,11 @@
 
 #![cfg(test)]
 
-use guestcluster_api::ConditionType;
+use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_testkit::Step::{AddClass, CancelRestore, Inject, Restore};
 use guestcluster_testkit::pairs::settle;
-use guestcluster_testkit::{Fault, RestoreKind, World};
+use guestcluster_testkit::world::Step::{AddClass, CancelRestore, Inject, Restore};
+use guestcluster_testkit::world::{Fault, RestoreKind, World};
 use rstest::rstest;
 
 use super::operations::{MACHINES, after, play};

@@ -4,7 +4,7 @@
 
 use guestcluster_api::labels;
 use guestcluster_testkit::pairs::{self, Operation, settle};
-use guestcluster_testkit::{Step, World};
+use guestcluster_testkit::world::{Step, World};
 use rstest::rstest;
 use serde_json::{Value, from_value, json};
 

@@ -1,8 +1,8 @@
 //! Root disks are clones that must grow beyond their image.
 
-use guestcluster_planner::Action;
-use guestcluster_planner::observed::Probe;
-use guestcluster_testkit::World;
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::observed::Probe;
+use guestcluster_testkit::world::World;
 use rstest::rstest;
 use serde_json::{Value, json};
 

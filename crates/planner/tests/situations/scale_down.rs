@@ -1,10 +1,11 @@
 //! Which machine a scale-down removes.
 
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::machines::recorded;
-use guestcluster_planner::preview::{Change, preview};
-use guestcluster_planner::{Desired, Plan};
-use guestcluster_testkit::{World, cluster};
+use guestcluster_planner::facts::machines::recorded;
+use guestcluster_planner::fleet::preview::{Change, preview};
+use guestcluster_planner::model::action::Plan;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::World;
 use rstest::rstest;
 
 use super::{prod, settled, until};

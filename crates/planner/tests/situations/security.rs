@@ -4,11 +4,13 @@
 
 use guestcluster_api::names;
 use guestcluster_api::spec::{KubeletCertificates, Rotation, RotationStep};
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::security::SecurityAction;
-use guestcluster_planner::{Action, Desired, Observed};
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::observed::Observed;
+use guestcluster_planner::model::security::SecurityAction;
+use guestcluster_testkit::build::cluster;
 use guestcluster_testkit::pairs::settle;
-use guestcluster_testkit::{World, cluster};
+use guestcluster_testkit::world::World;
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 
@@ -25,7 +27,7 @@ fn guest() -> World {
 
 fn actions(world: &World, observed: &Observed) -> Vec<Action> {
     let desired = Desired::parse(world.cluster().unwrap(), &Settings::default()).unwrap();
-    guestcluster_planner::plan(&desired, observed, &world.status(), world.now()).actions
+    guestcluster_planner::plan::plan(&desired, observed, &world.status(), world.now()).actions
 }
 
 #[rstest]
@@ -97,7 +99,7 @@ fn policy_engine_fails_closed_with_any_image() {
         spec.addons.network_policies_image = Some("mirror.example/engine:v1.2.0".to_owned());
     });
     let desired = Desired::parse(&cluster.build(), &Settings::default()).unwrap();
-    let addons = guestcluster_planner::addons::built_in(&desired, &Observed::default());
+    let addons = guestcluster_planner::features::addons::built_in(&desired, &Observed::default());
     assert!(format!("{addons:?}").contains("--fail-open=false"));
 }
 

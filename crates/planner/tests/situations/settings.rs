@@ -2,9 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use guestcluster_planner::desired::{Desired, Settings};
-use guestcluster_planner::{Action, render};
-use guestcluster_testkit::ReconcileFault;
+use guestcluster_planner::manifests;
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_testkit::world::ReconcileFault;
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -37,12 +38,12 @@ fn a_setting_rolls_the_pools_that_it_changes(#[case] patch: Value, #[case] rolls
     json_patch::merge(&mut spec, &patch);
     let after = desired(&spec);
     let hash =
-        |desired: &Desired, index: usize| render::template_hash(desired, &desired.pools[index]);
+        |desired: &Desired, index: usize| manifests::template_hash(desired, &desired.pools[index]);
     assert_eq!(
         [0, 1].map(|index| hash(&before, index) != hash(&after, index)),
         rolls
     );
-    let kubeadm = |desired| render::configuration_digest(desired, &(String::new(), 1), &[]);
+    let kubeadm = |desired| manifests::configuration_digest(desired, &(String::new(), 1), &[]);
     assert_eq!(kubeadm(&before) != kubeadm(&after), rolls == [true, false]);
 }
 
@@ -102,7 +103,7 @@ fn a_pools_node_settings_are_merged_over_the_clusters() {
     let mut patch = pool("node", &node("pool"));
     patch["node"] = node("all");
     let desired = desired(&patch);
-    let options = render::bootstrap_options(&desired, &desired.pools[1], None);
+    let options = manifests::bootstrap_options(&desired, &desired.pools[1], None);
     assert_eq!(options.pre_kubeadm_commands, ["all", "pool"]);
     let contents: Vec<_> = options
         .files
@@ -122,7 +123,7 @@ fn an_overcommitted_worker_requests_its_share() {
         "machine",
         &json!({ "cpu": 6, "dedicatedCPU": false, "cpuOvercommit": 1.5 }),
     ));
-    let vm = render::virtual_machine(&desired, &desired.pools[1], "prod-a-1", None).body;
+    let vm = manifests::virtual_machine(&desired, &desired.pools[1], "prod-a-1", None).body;
     assert_eq!(
         vm["spec"]["template"]["spec"]["domain"]["resources"],
         json!({ "requests": { "cpu": "4000m", "memory": "8Gi" }, "limits": { "cpu": "6" } })
@@ -229,7 +230,7 @@ fn each_guest_of_a_class_has_its_own_audit_url() {
         json!({ "security": { "hardened": true }, "controlPlane": { "auditWebhook": webhook } });
     let guest = super::classes::Site::new(&json!({ "template": template })).create("g");
     let desired = Desired::parse(&guest, &Settings::default()).unwrap();
-    let options = render::bootstrap_options(&desired, &desired.pools[0], None);
+    let options = manifests::bootstrap_options(&desired, &desired.pools[0], None);
     assert_eq!(
         options.api_server.audit_webhook.unwrap().url,
         "https://a.example/tenant-a/g"

@@ -4,13 +4,17 @@
 
 use std::sync::Arc;
 
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::spec::EndpointType;
-use guestcluster_api::{GuestClusterStatus, Reason};
+use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_capacity::Taint;
-use guestcluster_planner::Action;
-use guestcluster_planner::load_balancers::mirrors;
-use guestcluster_planner::site::{DRAIN_TAINT, Guarantees, LoadBalancing, Toleration};
-use guestcluster_testkit::{Fault, ReconcileFault, Step, World};
+use guestcluster_placement::Toleration;
+use guestcluster_planner::manifests::mirrors::mirrors;
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::site::alteration::Guarantees;
+use guestcluster_planner::model::site::eviction::DRAIN_TAINT;
+use guestcluster_planner::model::site::load_balancing::LoadBalancing;
+use guestcluster_testkit::world::{Fault, ReconcileFault, Step, World};
 use rstest::rstest;
 use serde_json::{from_value, json};
 

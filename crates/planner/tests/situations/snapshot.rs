@@ -1,8 +1,8 @@
 //! Renders a plan and status as readable text for snapshots.
 
-use guestcluster_planner::machines::recorded;
-use guestcluster_planner::{Blocker, Plan, Requeue};
-use guestcluster_testkit::World;
+use guestcluster_planner::facts::machines::recorded;
+use guestcluster_planner::model::action::{Blocker, Plan, Requeue};
+use guestcluster_testkit::world::World;
 
 /// Renders the plan and status that a reconcile would produce now.
 pub fn render(world: &World) -> String {

@@ -2,9 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use guestcluster_api::{GuestCluster, GuestClusterStatus};
-use guestcluster_planner::{Action, Plan};
-use guestcluster_testkit::{ReconcileFault, World, cluster};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_planner::model::action::{Action, Plan};
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::{ReconcileFault, World};
 use serde_json::{Value, json};
 
 /// A guest with one control-plane machine, after a merge patch of its spec.

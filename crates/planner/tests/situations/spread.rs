@@ -2,7 +2,8 @@
 
 #![cfg(test)]
 
-use guestcluster_testkit::{ReconcileFault, Step, World, guest_infra};
+use guestcluster_testkit::build::guest_infra;
+use guestcluster_testkit::world::{ReconcileFault, Step, World};
 use rstest::rstest;
 use serde_json::{Value, json};
 

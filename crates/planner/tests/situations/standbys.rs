@@ -2,12 +2,13 @@
 
 #![cfg(test)]
 
-use guestcluster_api::GuestClusterSpec;
 use guestcluster_api::host_maintenance::CapacityPolicy;
-use guestcluster_planner::Action;
-use guestcluster_planner::desired::{Desired, Settings};
-use guestcluster_planner::observed::Observed;
-use guestcluster_testkit::{ReconcileFault, Step, World, cluster, guest_infra};
+use guestcluster_api::spec::GuestClusterSpec;
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::observed::Observed;
+use guestcluster_testkit::build::{cluster, guest_infra};
+use guestcluster_testkit::world::{ReconcileFault, Step, World};
 use rstest::rstest;
 
 use super::{MAX_TICKS, settled, until, until_planned};
@@ -182,7 +183,7 @@ fn prepares_more(world: &World, machine: &str, phase: &str) -> bool {
         .unwrap()
         .phase = Some(phase.to_owned());
     let desired = Desired::parse(world.cluster().unwrap(), &Settings::default()).unwrap();
-    let plan = guestcluster_planner::plan(&desired, &observed, &world.status(), world.now());
+    let plan = guestcluster_planner::plan::plan(&desired, &observed, &world.status(), world.now());
     plan.actions.iter().any(|action| {
         matches!(action, Action::RecordOrdinals(_)) || action.id().starts_with("Create DataVolume")
     })

@@ -1,9 +1,8 @@
 //! Launcher Pods, guest components and node settings that fail to start or apply.
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
-use guestcluster_planner::Observed;
-use guestcluster_planner::observed::Vmi;
-use guestcluster_testkit::{Fault, World};
+use guestcluster_planner::model::observed::{Observed, Vmi};
+use guestcluster_testkit::world::{Fault, World};
 
 use super::spec::{assert_has, condition};
 use super::{prod, settled, until, world};

@@ -4,11 +4,13 @@
 
 use std::sync::Arc;
 
-use guestcluster_api::GuestCluster;
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::n_plus_one::{Fleet, FleetView, unscheduled_machine};
-use guestcluster_testkit::{ReconcileFault, cluster, guest_infra};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::facts::n_plus_one;
+use guestcluster_planner::facts::n_plus_one::unscheduled_machine;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::n_plus_one::{Fleet, FleetView};
+use guestcluster_testkit::build::{cluster, guest_infra};
+use guestcluster_testkit::world::ReconcileFault;
 use serde_json::json;
 
 use super::spec::{assert_has, condition, guest, objects};
@@ -28,13 +30,19 @@ fn max_per_host_stays_in_its_namespace() {
         );
         other.metadata.namespace = Some(namespace.to_owned());
         let mut fleet = Fleet::default();
-        fleet.add(&desired(&prod().build()), &status, &infra.holdings);
-        fleet.add(
+        n_plus_one::add_guest(
+            &mut fleet,
+            &desired(&prod().build()),
+            &status,
+            &infra.holdings,
+        );
+        n_plus_one::add_guest(
+            &mut fleet,
             &desired(&other),
-            &guestcluster_api::GuestClusterStatus::default(),
+            &guestcluster_api::status::GuestClusterStatus::default(),
             &[],
         );
-        let analysis = fleet.analyze(&infra.hosts, &infra.usage);
+        let analysis = n_plus_one::analyze(&fleet, &infra.hosts, &infra.usage);
         assert_eq!(
             analysis.guests["tenant-a/prod"].crowds.is_empty(),
             !is_capped
@@ -56,7 +64,7 @@ fn stored_oversized_selector_is_not_copied_per_machine() {
             .any(|pool| pool.machines.len() == 500)
     });
     let mut fleet = Fleet::default();
-    fleet.add(&desired(&stored), &world.status(), &[]);
+    n_plus_one::add_guest(&mut fleet, &desired(&stored), &world.status(), &[]);
     let shared = fleet.machines[500].pool_requirements.as_ref().unwrap();
     assert_eq!(Arc::strong_count(shared), 500);
     assert_eq!(shared.node_selector["a"].len(), 64);
@@ -97,7 +105,7 @@ fn stored_guest_is_invalid_only_beyond_the_kubernetes_node_limit() {
 fn status_cuts_the_kubelet_version() {
     let world = settled(prod().build());
     let mut observed = world.observe();
-    if let guestcluster_planner::observed::Probe::Known(guest) = &mut observed.guest {
+    if let guestcluster_planner::model::observed::Probe::Known(guest) = &mut observed.guest {
         guest.nodes.get_mut("prod-cp-1").unwrap().kubelet_version = "v".repeat(100_000);
     }
     let status = world.dry_run_with(&observed).1;

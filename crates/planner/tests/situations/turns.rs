@@ -2,9 +2,9 @@
 
 #![cfg(test)]
 
-use guestcluster_planner::Action;
-use guestcluster_planner::observed::Observed;
-use guestcluster_testkit::{Fault, ReconcileFault, Step, World};
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::observed::Observed;
+use guestcluster_testkit::world::{Fault, ReconcileFault, Step, World};
 use k8s_openapi::jiff::Timestamp;
 
 use super::{MAX_TICKS, cluster, prod, settled, until, until_planned, world};

@@ -1,11 +1,10 @@
 //! Version checks when kubelets and API servers differ.
 
-use guestcluster_api::Reason;
-use guestcluster_planner::Desired;
-use guestcluster_planner::decide::is_minor_upgrade;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::observed::{PodCounts, Probe};
-use guestcluster_testkit::World;
+use guestcluster_api::conditions::Reason;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::observed::{PodCounts, Probe};
+use guestcluster_planner::model::version::is_minor_upgrade;
+use guestcluster_testkit::world::World;
 use rstest::rstest;
 
 use super::spec::{assert_has, condition};
@@ -70,7 +69,7 @@ fn old_etcd_holds_the_upgrade_to_v1_34(
     assert!(world.run_until_settled(super::MAX_TICKS));
     world.edit(|cluster| version.clone_into(&mut cluster.spec.version));
     // Reserves the surge machine's name, and taints the Nodes.
-    world.reconcile(guestcluster_testkit::ReconcileFault::None);
+    world.reconcile(guestcluster_testkit::world::ReconcileFault::None);
     let mut observed = world.observe();
     if let Probe::Known(etcd) = &mut observed.etcd {
         for (member, version) in etcd.members.iter_mut().zip(members) {

@@ -3,10 +3,11 @@
 #![cfg(test)]
 
 use guestcluster_api::spec::Image;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::upkeep::{Concern, concerns, draining, rollout_progress};
-use guestcluster_planner::{Desired, render};
-use guestcluster_testkit::{Step, World, cluster};
+use guestcluster_planner::fleet::upkeep::{Concern, concerns, draining, rollout_progress};
+use guestcluster_planner::manifests;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::{Step, World};
 use k8s_openapi::jiff::SignedDuration;
 use serde_json::{Value, from_value, json};
 
@@ -57,7 +58,7 @@ fn concerns_arise_with_time() {
     assert_eq!(concerns(&failed, None, world.now()), [AddonsNotReady]);
     world.step(Step::Hibernate(true));
     until(&mut world, |world| {
-        world.is_true(guestcluster_api::ConditionType::Hibernated)
+        world.is_true(guestcluster_api::conditions::ConditionType::Hibernated)
     });
     world.step(Step::Pause(true));
     assert_eq!(found(&world, 245, &json!({})), [Paused]);
@@ -112,9 +113,12 @@ fn reports_an_old_copy_of_a_secret() {
         .build();
     let desired = Desired::parse(&guest, &Settings::default()).unwrap();
     let digest = |content: &str| {
-        render::files_digest(
+        manifests::files_digest(
             &desired.pools[0],
-            &[render::node_file(&guest.spec.node.files[0], content.into())],
+            &[manifests::node_file(
+                &guest.spec.node.files[0],
+                content.into(),
+            )],
         )
     };
     let world = settled(guest.clone());

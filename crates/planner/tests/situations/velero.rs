@@ -2,8 +2,8 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use guestcluster_api::spec::DiskPolicy;
-use guestcluster_planner::Action;
-use guestcluster_testkit::{Step, World};
+use guestcluster_planner::model::action::Action;
+use guestcluster_testkit::world::{Step, World};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;

@@ -3,16 +3,15 @@
 
 mod reclaim;
 
-use guestcluster_api::GuestCluster;
 use guestcluster_api::requests::Request;
-use guestcluster_api::spec::DiskPolicy;
-use guestcluster_planner::action::Kind;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::observed::{GuestPod, Predecessor};
-use guestcluster_planner::pod_ids::PodIds;
-use guestcluster_planner::volumes::{EXPANSION_GATE, HOTPLUG_GATE, controller, guest};
-use guestcluster_planner::{Action, Desired, Observed};
-use guestcluster_testkit::World;
+use guestcluster_api::spec::{DiskPolicy, GuestCluster};
+use guestcluster_planner::manifests::csi::{controller, guest};
+use guestcluster_planner::model::action::{Action, Kind};
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::observed::{GuestPod, Observed, Predecessor};
+use guestcluster_planner::model::pod_ids::PodIds;
+use guestcluster_planner::model::volumes::{EXPANSION_GATE, HOTPLUG_GATE};
+use guestcluster_testkit::world::World;
 use rstest::rstest;
 use serde_json::{Value, json};
 

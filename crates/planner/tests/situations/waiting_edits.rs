@@ -2,15 +2,14 @@
 
 #![cfg(test)]
 
-use guestcluster_api::ConditionType;
+use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::requests::Request;
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_planner::Action;
-use guestcluster_planner::observed::Probe;
-use guestcluster_testkit::Step::{self, CloseWindow};
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::observed::Probe;
 use guestcluster_testkit::pairs::settle;
-use guestcluster_testkit::world::Fleet;
-use guestcluster_testkit::{Fault, RestoreKind, World};
+use guestcluster_testkit::world::Step::CloseWindow;
+use guestcluster_testkit::world::{Fault, Fleet, RestoreKind, Step, World};
 use rstest::rstest;
 use serde_json::{Value, from_value, json};
 

@@ -4,13 +4,13 @@
 
 use std::collections::BTreeSet;
 
+use guestcluster_api::labels;
 use guestcluster_api::requests::Request;
-use guestcluster_api::spec::Image;
-use guestcluster_api::{GuestClusterSpec, labels};
-use guestcluster_planner::observed::Disk;
-use guestcluster_planner::upkeep::rollout_progress;
-use guestcluster_testkit::build::ClusterBuilder;
-use guestcluster_testkit::{ReconcileFault, Step, World, cluster};
+use guestcluster_api::spec::{GuestClusterSpec, Image};
+use guestcluster_planner::fleet::upkeep::rollout_progress;
+use guestcluster_planner::model::observed::Disk;
+use guestcluster_testkit::build::{ClusterBuilder, cluster};
+use guestcluster_testkit::world::{ReconcileFault, Step, World};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use rstest::rstest;

@@ -37,7 +37,7 @@ impl ObservedLease {
     }
 
     /// Returns true if `me` is the holder.
-    pub fn is_held_by(&self, me: &Candidate) -> bool {
+    pub(crate) fn is_held_by(&self, me: &Candidate) -> bool {
         self.holder() == Some(&me.identity)
     }
 

@@ -122,10 +122,6 @@ impl<K> Contents<K> {
         self.names(value).filter_map(unreadable).collect()
     }
 
-    pub(super) fn unreadable_len(&self) -> usize {
-        self.unreadable
-    }
-
     pub(super) fn len(&self) -> usize {
         self.entries.len() - self.unreadable
     }

@@ -4,7 +4,7 @@ use guestcluster_api::labels::Role::{ControlPlane, Worker};
 use guestcluster_api::operations::Activity;
 use guestcluster_api::spec::RotationStep;
 
-use crate::{Fault, Feature, ReconcileFault, RestoreKind, Step};
+use crate::world::{Fault, Feature, ReconcileFault, RestoreKind, Step};
 
 macro_rules! operations {
     ($(#[doc = $doc:literal] $name:ident: $start:expr, undo $undo:expr;)+) => {

@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use guestcluster_api::conditions::ConditionType;
+use guestcluster_api::spec::GuestClusterSpec;
 use guestcluster_api::updates::Effect;
-use guestcluster_api::{ConditionType, GuestClusterSpec};
-use guestcluster_planner::machines::POST_COMMANDS_PERIOD;
+use guestcluster_planner::facts::machines::POST_COMMANDS_PERIOD;
 use serde_json::Value;
 
 use super::compare::{Findings, differences, losses};
 use super::guest::{apply, finish, fresh, is_finished, running, spec, split};
 use super::{Edit, waiting};
 use crate::pairs::{Operation, run, settle};
-use crate::world::Contents;
-use crate::{Fault, RestoreKind, Step, World};
+use crate::world::{Contents, Fault, RestoreKind, Step, World};
 
 /// When an edit is made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -170,7 +170,7 @@ impl Run {
             self.findings.faults.push(format!(
                 "the guest does not settle: {:?} {:?}",
                 cause.map(|hold| &hold.message),
-                action.map(guestcluster_planner::Action::id)
+                action.map(guestcluster_planner::model::action::Action::id)
             ));
         }
         (std::mem::take(&mut self.findings), world)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::GuestCluster;
+use guestcluster_api::spec::GuestCluster;
 use kube::CustomResourceExt;
 use serde::Deserialize;
 use serde_json::{Value, json};

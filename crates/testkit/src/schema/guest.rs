@@ -1,15 +1,16 @@
 //! Creates, edits and settles the guests of the generated tests.
 
 use guestcluster_api::class::UNMERGED_FIELDS;
-use guestcluster_api::{ConditionType, GuestCluster, GuestClusterSpec};
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::observed::Quantity;
+use guestcluster_api::conditions::ConditionType;
+use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
+use guestcluster_capacity::Quantity;
+use guestcluster_planner::model::desired::{Desired, Settings};
 use k8s_openapi::jiff::SignedDuration;
 use serde_json::{Value, from_value, json};
 
+use crate::build::cluster;
 use crate::pairs::settle;
-use crate::{Step, World, cluster};
+use crate::world::{Step, World};
 
 pub(super) fn spec(json: &Value) -> GuestClusterSpec {
     from_value(json.clone()).unwrap()

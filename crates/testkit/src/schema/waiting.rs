@@ -3,15 +3,14 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::updates::Effect;
-use guestcluster_planner::upkeep::rollout_progress;
+use guestcluster_planner::fleet::upkeep::rollout_progress;
 use serde_json::{Value, json};
 
 use super::compare::{Findings, differences};
 use super::guest::{fresh, spec, split};
 use super::{Edit, Origin};
 use crate::pairs::{Operation, run, settle};
-use crate::world::{Contents, ELASTIC_POOL};
-use crate::{ReconcileFault, Step, World};
+use crate::world::{Contents, ELASTIC_POOL, ReconcileFault, Step, World};
 
 /// Returns where the edit can be made, if it waits. Scaling and the removal of a provider do not.
 pub(super) fn origins(edit: &Edit) -> Vec<Origin> {

@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use guestcluster_api::status::AddonStatus;
-use guestcluster_planner::addons::inventory::{Inventory, ObjectId};
-use guestcluster_planner::addons::manifest::{Manifest, Usage, parse};
-use guestcluster_planner::addons::sync::{GuestObjects, sync};
-use guestcluster_planner::addons::{Addon, Request, Source, Variables};
+use guestcluster_planner::features::addons::guest_objects::GuestObjects;
+use guestcluster_planner::features::addons::inventory::{Inventory, ObjectId};
+use guestcluster_planner::features::addons::manifest::{Manifest, Usage, parse};
+use guestcluster_planner::features::addons::sync::sync;
+use guestcluster_planner::model::addons::{Addon, Request, Source, Variables};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::core::Status;
 use serde_json::{Value, json};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::names;
-use guestcluster_planner::observed::{Meta, Secret};
+use guestcluster_planner::model::observed::{Meta, Secret};
 
 use super::World;
 use super::invariants::Invariants;

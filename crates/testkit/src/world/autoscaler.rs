@@ -1,9 +1,9 @@
 //! Simulates the autoscaler's objects and requests.
 
 use guestcluster_api::names;
-use guestcluster_planner::action::{Kind, Object};
-use guestcluster_planner::render;
-use guestcluster_planner::volumes::CsiObject;
+use guestcluster_planner::model::action::{Kind, Object};
+use guestcluster_planner::model::digest::RENDER;
+use guestcluster_planner::model::volumes::CsiObject;
 
 use super::World;
 
@@ -18,7 +18,7 @@ impl World {
         let (meta, body) = (self.new_meta(None, None), &object.body);
         let state = &mut self.objects.autoscaler;
         let live = state.objects.entry((object.kind, object.name.clone()));
-        let digest = body["metadata"]["annotations"][render::RENDER].as_str();
+        let digest = body["metadata"]["annotations"][RENDER].as_str();
         live.or_insert(CsiObject { meta, render: None }).render = digest.map(str::to_owned);
         state.available |= object.kind == Kind::Deployment;
         if let (Kind::MachineSet, Some(size)) = (object.kind, body["spec"]["replicas"].as_u64()) {

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use guestcluster_api::GuestClusterBackup;
-use guestcluster_api::backup::{BackupResult, FILE_ANNOTATION};
-use guestcluster_planner::backup::{
-    BackupState, History, Input, Step, Storage, Task, TaskPod, next_step, state,
+use guestcluster_api::backup::{BackupResult, FILE_ANNOTATION, GuestClusterBackup};
+use guestcluster_planner::features::backup::{
+    History, Input, Step, Storage, Task, TaskPod, next_step, state,
 };
+use guestcluster_planner::model::backup::BackupState;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;

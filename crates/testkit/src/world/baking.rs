@@ -4,13 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
 
 use guestcluster_api::labels;
-use guestcluster_planner::Blocker;
-use guestcluster_planner::action::{Kind, Object};
-use guestcluster_planner::baking::{
-    BakeSettings, Builder, NodeImage, NodeImages, Quotas, Retention, Write, plan,
-};
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::observed::{Disk, Vm, Vmi};
+use guestcluster_planner::fleet::baking::{Builder, Quotas, Retention, Write, plan};
+use guestcluster_planner::model::action::{Blocker, Kind, Object};
+use guestcluster_planner::model::baking::{BakeSettings, NodeImage, NodeImages};
+use guestcluster_planner::model::desired::Settings;
+use guestcluster_planner::model::observed::{Disk, Vm, Vmi};
 use serde_json::json;
 
 use super::{Fault, World};

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::labels::Role;
 use guestcluster_api::names;
-use guestcluster_planner::action::FirstBoot;
-use guestcluster_planner::observed::{GuestNode, GuestPod};
+use guestcluster_planner::model::action::FirstBoot;
+use guestcluster_planner::model::observed::{GuestNode, GuestPod};
 use k8s_openapi::jiff::SignedDuration;
 
 use super::World;

@@ -3,12 +3,16 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use guestcluster_api::class::AppliedClass;
-use guestcluster_api::{GuestCluster, GuestClusterClass, Reason, labels};
-use guestcluster_planner::class::rollout::{releases, with_rollouts};
-use guestcluster_planner::class::{Admission, admit, guest_status, refuse_restore, reject};
-use guestcluster_planner::credentials::only_revokes;
-use guestcluster_planner::desired::put_in_force;
+use guestcluster_api::class::{AppliedClass, GuestClusterClass};
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::labels;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::fleet::class::rollout::releases;
+use guestcluster_planner::fleet::class::rollout::withdrawal::with_rollouts;
+use guestcluster_planner::fleet::class::{Admission, admit, refuse_restore, reject};
+use guestcluster_planner::model::access::only_revokes;
+use guestcluster_planner::model::revision::put_in_force;
+use guestcluster_planner::report::class::guest_status;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{from_value, json};

@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use guestcluster_planner::action::CaKind;
-use guestcluster_planner::{Action, Desired, render};
+use guestcluster_planner::manifests;
+use guestcluster_planner::model::action::{Action, CaKind};
+use guestcluster_planner::model::desired::Desired;
+use guestcluster_planner::model::digest::RENDER;
 use serde_json::{Value, json};
 
 use super::World;
@@ -33,7 +35,7 @@ impl World {
                 let Some(pool) = desired.pool(&config.pool) else {
                     return;
                 };
-                let options = render::bootstrap_options(desired, pool, Some(&config.endpoint.0));
+                let options = manifests::bootstrap_options(desired, pool, Some(&config.endpoint.0));
                 let lines = format!("{options:?}");
                 let inputs = json!({
                     "options": lines.split(", ").map(|line| (line, true)).collect::<Value>(),
@@ -47,7 +49,7 @@ impl World {
     }
 
     /// Whether the machine's kubelet asks for a serving certificate, and has none for its address.
-    pub fn lacks_certificate(&self, machine: &str) -> bool {
+    pub(crate) fn lacks_certificate(&self, machine: &str) -> bool {
         let inputs = self.controllers.written.get(&user_data(machine));
         let address = self
             .objects
@@ -210,7 +212,7 @@ impl List {
             "resourceVersion",
             "uuid",
             "serial",
-            render::RENDER,
+            RENDER,
             "guestcluster.dev/host",
             "guestcluster.dev/zone",
             "topology.kubernetes.io/zone",

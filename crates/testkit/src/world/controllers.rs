@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
-use guestcluster_api::GuestClusterSpec;
 use guestcluster_api::rollout::RolloutPhase;
-use guestcluster_api::spec::{Image, KubeletCertificates};
-use guestcluster_planner::load_balancers::{GuestService, Limits};
-use guestcluster_planner::{Desired, Observed, Plan, render};
+use guestcluster_api::spec::{GuestClusterSpec, Image, KubeletCertificates};
+use guestcluster_planner::manifests;
+use guestcluster_planner::model::action::Plan;
+use guestcluster_planner::model::desired::Desired;
+use guestcluster_planner::model::load_balancers::guest_service::GuestService;
+use guestcluster_planner::model::load_balancers::limits::Limits;
+use guestcluster_planner::model::observed::Observed;
 use serde_json::{from_value, json};
 
 use super::addons::Syncs;
@@ -68,7 +71,7 @@ impl Feature {
 
     fn edit(self, spec: &mut GuestClusterSpec, is_on: bool) {
         let when_on = |value| if is_on { value } else { json!(null) };
-        let original = crate::cluster("").workers("", 0).build().spec;
+        let original = crate::build::cluster("").workers("", 0).build().spec;
         match self {
             Self::Addons => {
                 let addons = json!([{ "name": "app", "configMap": "app" }]);
@@ -173,7 +176,7 @@ impl World {
         mut observed: Observed,
     ) -> Observed {
         if let Some(desired) = desired.filter(|_| self.controllers.are_started) {
-            let used = render::golden_names(desired);
+            let used = manifests::golden_names(desired);
             let stale = observed
                 .disks
                 .iter()

@@ -2,9 +2,9 @@
 
 use guestcluster_api::labels::{self, Role};
 use guestcluster_api::names;
-use guestcluster_planner::action::{CaKind, CredentialsAction, Kind, VersionedRef};
-use guestcluster_planner::credentials::Keys;
-use guestcluster_planner::observed::Secret;
+use guestcluster_planner::model::action::{CaKind, CredentialsAction, Kind, VersionedRef};
+use guestcluster_planner::model::keys::Keys;
+use guestcluster_planner::model::observed::Secret;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_planner::observed::{Host, Quantity};
+use guestcluster_capacity::{Host, Quantity};
 
 use super::World;
 

@@ -1,15 +1,15 @@
 //! Simulates a user's edits, and the plugin's `restore` command.
 
+use guestcluster_api::names;
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_api::spec::Rotation;
-use guestcluster_api::{GuestClusterSpec, names};
+use guestcluster_api::spec::{GuestClusterSpec, Rotation};
 use serde_json::{from_str, from_value, json};
 
 use super::commands::FAILING;
 use super::{Step, World};
 
 /// The pool that steps autoscale.
-pub const ELASTIC_POOL: &str = "elastic";
+pub(crate) const ELASTIC_POOL: &str = "elastic";
 
 /// The flags of a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,9 +59,9 @@ impl World {
     }
 
     /// Whether status reports the edit of a restore that did not complete.
-    pub fn holds_patch(&self) -> bool {
+    pub(crate) fn holds_patch(&self) -> bool {
         let mut conditions = self.status().conditions.into_iter();
-        conditions.any(|c| c.reason == guestcluster_api::Reason::RestoreFailed.as_str())
+        conditions.any(|c| c.reason == guestcluster_api::conditions::Reason::RestoreFailed.as_str())
     }
 
     /// Returns the patch that reverts the edit of a restore that did not complete.

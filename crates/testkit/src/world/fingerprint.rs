@@ -8,10 +8,10 @@ use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash, Hasher};
 
 use guestcluster_api::status::MachineStatus;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::machines::recorded;
-use guestcluster_planner::observed::{GuestNode, GuestPod, Vm, Vmi};
-use guestcluster_planner::turns::Turn;
+use guestcluster_planner::facts::machines::recorded;
+use guestcluster_planner::model::desired::Settings;
+use guestcluster_planner::model::observed::{GuestNode, GuestPod, Vm, Vmi};
+use guestcluster_planner::model::turn::Turn;
 use k8s_openapi::jiff::Timestamp;
 
 use super::World;

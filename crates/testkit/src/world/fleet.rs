@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use guestcluster_api::rollout::RolloutPhase;
-use guestcluster_api::{GuestClusterClass, GuestClusterRollout};
-use guestcluster_planner::class::rollout::{
-    InfraVersions, Input, is_finished, is_refresh_due, plan,
-};
+use guestcluster_api::class::GuestClusterClass;
+use guestcluster_api::rollout::{GuestClusterRollout, RolloutPhase};
+use guestcluster_planner::fleet::class::rollout::refresh::is_refresh_due;
+use guestcluster_planner::fleet::class::rollout::{InfraVersions, Input, is_finished, plan};
 use serde_json::{Value, from_value, json};
 
 use super::World;

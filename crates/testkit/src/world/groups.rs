@@ -6,8 +6,8 @@ use std::sync::Arc;
 use guestcluster_api::labels::ADDON_NAME;
 use guestcluster_api::labels::managers::GUEST_MANIFESTS;
 use guestcluster_api::spec::GroupBinding;
-use guestcluster_planner::credentials::{Grants, remaining_subjects};
-use guestcluster_planner::security::GROUP_BINDINGS;
+use guestcluster_planner::model::access::{Grants, remaining_subjects};
+use guestcluster_planner::model::security::GROUP_BINDINGS;
 use serde_json::{Value, from_value, json};
 
 use super::World;

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::labels::Role;
 use guestcluster_api::spec::Cni;
-use guestcluster_planner::action::FirstBoot;
-use guestcluster_planner::node_update::{NodeUpdate, format_taint, parse_taint};
-use guestcluster_planner::observed::{GuestNode, GuestPod};
+use guestcluster_planner::facts::node_update::parse_taint;
+use guestcluster_planner::model::action::FirstBoot;
+use guestcluster_planner::model::node_update::{NodeUpdate, format_taint};
+use guestcluster_planner::model::observed::{GuestNode, GuestPod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::World;
@@ -34,11 +35,12 @@ pub(super) struct Guest {
     /// The API address that joining machines discover.
     pub(super) server: Option<String>,
     pub(super) admin_group: Option<String>,
-    pub(super) published_keys: guestcluster_planner::credentials::Keys,
-    pub(super) retired_keys: guestcluster_planner::credentials::Keys,
+    pub(super) published_keys: guestcluster_planner::model::keys::Keys,
+    pub(super) retired_keys: guestcluster_planner::model::keys::Keys,
     /// Version of the add-ons.
     pub(super) addons: Option<String>,
-    pub(super) services: Vec<guestcluster_planner::load_balancers::GuestService>,
+    pub(super) services:
+        Vec<guestcluster_planner::model::load_balancers::guest_service::GuestService>,
     pub(super) applied: std::sync::Arc<super::addons::Applied>,
     /// Names of the approved certificate requests.
     pub(super) approved: std::collections::BTreeSet<String>,

@@ -9,11 +9,13 @@ use std::collections::BTreeSet;
 
 use guestcluster_api::labels::Role;
 use guestcluster_api::{labels, names};
-use guestcluster_planner::action::CredentialsAction::{BindAdmins, SetEndpoint, UnbindGroups};
-use guestcluster_planner::action::{Action, Kind, Object, UserData, VersionedRef};
-use guestcluster_planner::machines::recorded;
-use guestcluster_planner::observed::Observed;
-use guestcluster_planner::{Desired, Plan};
+use guestcluster_planner::facts::machines::recorded;
+use guestcluster_planner::model::action::CredentialsAction::{
+    BindAdmins, SetEndpoint, UnbindGroups,
+};
+use guestcluster_planner::model::action::{Action, Kind, Object, Plan, UserData, VersionedRef};
+use guestcluster_planner::model::desired::Desired;
+use guestcluster_planner::model::observed::Observed;
 use serde_json::Value;
 
 use super::World;
@@ -119,7 +121,9 @@ impl World {
                 self.check_name(&config.metadata);
                 self.check_address(desired, config);
                 self.invariants.configured.insert(config.machine.clone());
-                if !config.waits() && config.boot != guestcluster_planner::action::FirstBoot::Init {
+                if !config.waits()
+                    && config.boot != guestcluster_planner::model::action::FirstBoot::Init
+                {
                     self.check_turn(&config.machine);
                 }
             }

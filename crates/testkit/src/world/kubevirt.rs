@@ -3,8 +3,8 @@
 use guestcluster_api::labels::Role;
 use guestcluster_api::names;
 use guestcluster_api::spec::{Binding, EndpointType};
-use guestcluster_planner::action::Kind;
-use guestcluster_planner::observed::{Launcher, Migratable, Vm, Vmi};
+use guestcluster_planner::model::action::Kind;
+use guestcluster_planner::model::observed::{Launcher, Migratable, Vm, Vmi};
 
 use super::{Fault, World};
 
@@ -23,7 +23,7 @@ impl World {
 
     /// Imports the golden image, then clones it.
     pub(super) fn populate_disks(&mut self) {
-        let empty = |(name, disk): (&String, &guestcluster_planner::observed::Disk)| {
+        let empty = |(name, disk): (&String, &guestcluster_planner::model::observed::Disk)| {
             let pending = disk.phase.as_deref() != Some("Succeeded") && !disk.meta.deleting;
             pending.then(|| {
                 (
@@ -95,7 +95,7 @@ impl World {
     pub(super) fn remove_disks(&mut self) {
         self.objects.disks.retain(|_, disk| !disk.meta.deleting);
         let objects = &self.objects;
-        let gone = |(name, meta): (&String, &guestcluster_planner::observed::Meta)| {
+        let gone = |(name, meta): (&String, &guestcluster_planner::model::observed::Meta)| {
             let used = meta
                 .machine
                 .as_ref()
@@ -352,7 +352,7 @@ impl World {
         };
         let user_data = self.objects.secrets.get(&names::user_data_secret(name));
         let domain = user_data.and_then(|secret| secret.failure_domain.as_ref()?.split_once('='));
-        let fits = |host: &&guestcluster_planner::observed::Host| {
+        let fits = |host: &&guestcluster_capacity::Host| {
             if domain
                 .is_some_and(|(key, value)| host.labels.get(key).is_none_or(|own| own != value))
             {

@@ -1,8 +1,9 @@
 //! Simulates KubeVirt's migration controller.
 
-use guestcluster_planner::action::Kind;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::observed::{Allocation, Infra, Meta, Migration, Progress};
+use guestcluster_capacity::Allocation;
+use guestcluster_planner::model::action::Kind;
+use guestcluster_planner::model::desired::Settings;
+use guestcluster_planner::model::observed::{Infra, Meta, Migration, Progress};
 
 use super::{Fault, World};
 

@@ -1,10 +1,10 @@
 //! Simulates the guest's LoadBalancer Services and the backend labels.
 
 use guestcluster_api::labels;
-use guestcluster_planner::action::LoadBalancerAction;
-use guestcluster_planner::load_balancers::GuestService;
-use guestcluster_planner::observed::{Observed, Probe};
-use guestcluster_planner::probes::needs_services;
+use guestcluster_planner::facts::probes::needs_services;
+use guestcluster_planner::model::action::LoadBalancerAction;
+use guestcluster_planner::model::load_balancers::guest_service::GuestService;
+use guestcluster_planner::model::observed::{Observed, Probe};
 use serde_json::Value;
 
 use super::World;

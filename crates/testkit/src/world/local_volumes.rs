@@ -1,9 +1,9 @@
 //! Simulates the guest's local PVs, and checks that their disks are not deleted.
 
 use guestcluster_api::names;
-use guestcluster_planner::action::{Action, Kind};
-use guestcluster_planner::machines::recorded;
-use guestcluster_planner::observed::{Guest, LocalVolume, Probe};
+use guestcluster_planner::facts::machines::recorded;
+use guestcluster_planner::model::action::{Action, Kind};
+use guestcluster_planner::model::observed::{Guest, LocalVolume, Probe};
 
 use super::World;
 

@@ -1,8 +1,9 @@
 //! Simulates HostMaintenance, and the other ways to move VMs off a host.
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
-use guestcluster_planner::observed::Infra;
-use guestcluster_planner::site::{DRAIN_TAINT, Taint};
+use guestcluster_capacity::Taint;
+use guestcluster_planner::model::observed::Infra;
+use guestcluster_planner::model::site::eviction::DRAIN_TAINT;
 
 use super::World;
 

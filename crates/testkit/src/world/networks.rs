@@ -1,9 +1,10 @@
 //! Secondary networks, and the addresses that other guests have claimed.
 
 use guestcluster_api::labels;
-use guestcluster_planner::desired::Identity;
-use guestcluster_planner::networks::{AddressClaim, NetworkAttachmentDefinition, Networks};
-use guestcluster_planner::observed::Probe;
+use guestcluster_foreign::multus::NetworkAttachmentDefinition;
+use guestcluster_planner::model::desired::Identity;
+use guestcluster_planner::model::networks::{AddressClaim, Networks};
+use guestcluster_planner::model::observed::Probe;
 
 use super::World;
 

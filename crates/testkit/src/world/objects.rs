@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use guestcluster_api::labels;
-use guestcluster_planner::action::{Kind, Object, UserData, VersionedRef};
-use guestcluster_planner::networks::NicRecord;
-use guestcluster_planner::observed::{
+use guestcluster_planner::model::action::{Kind, Object, UserData, VersionedRef};
+use guestcluster_planner::model::digest::RENDER;
+use guestcluster_planner::model::networks::NicRecord;
+use guestcluster_planner::model::observed::{
     Disk, Meta, MigrationPolicy, NetworkPolicy, Secret, Service, Slice, Vm, Vmi,
 };
-use guestcluster_planner::render;
-use guestcluster_planner::site::exposed_ports;
-use guestcluster_planner::turns::Turn;
-use guestcluster_planner::volumes::{CsiObject, CsiState};
+use guestcluster_planner::model::site::load_balancing::exposed_ports;
+use guestcluster_planner::model::turn::Turn;
+use guestcluster_planner::model::volumes::{CsiObject, CsiState};
 use serde_json::Value;
 
 use super::World;
@@ -35,7 +35,7 @@ pub(super) struct Objects {
     pub(super) volume_data: BTreeMap<String, String>,
     /// The volumes and copies whose source still exists.
     pub(super) clones: BTreeMap<String, super::snapshots::VolumeClone>,
-    pub(super) autoscaler: guestcluster_planner::autoscaling::AutoscalerState,
+    pub(super) autoscaler: guestcluster_planner::model::autoscaling::AutoscalerState,
     pub(super) vms: BTreeMap<String, Vm>,
     pub(super) vmis: BTreeMap<String, Vmi>,
     /// The bridged VMs that may live-migrate.
@@ -313,7 +313,7 @@ impl World {
         if let Some(policy) = self.objects.network_policies.get_mut(&object.name)
             && object.kind == Kind::NetworkPolicy
         {
-            policy.render = text(&object.body["metadata"]["annotations"][render::RENDER]);
+            policy.render = text(&object.body["metadata"]["annotations"][RENDER]);
         }
         if let Some(policy) = self.objects.migration_policies.get_mut(&object.name)
             && object.kind == Kind::MigrationPolicy
@@ -397,7 +397,7 @@ fn selects_machine(service: &Value) -> bool {
 }
 
 fn digest(body: &Value) -> Option<String> {
-    text(&body["metadata"]["annotations"][render::RENDER])
+    text(&body["metadata"]["annotations"][RENDER])
 }
 
 fn text(value: &Value) -> Option<String> {

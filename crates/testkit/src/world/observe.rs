@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use guestcluster_api::labels::{self, Role};
 use guestcluster_api::names;
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::n_plus_one::{Fleet, FleetView};
-use guestcluster_planner::observed::{
-    Allocation, Certificate, Etcd, EtcdMember, Guest, GuestNode, GuestPod, Infra, Observed, Probe,
-    Vm, Vmi,
+use guestcluster_capacity::Allocation;
+use guestcluster_planner::facts::n_plus_one;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::n_plus_one::{Fleet, FleetView};
+use guestcluster_planner::model::observed::{
+    Certificate, Etcd, EtcdMember, Guest, GuestNode, GuestPod, Infra, Observed, Probe, Vm, Vmi,
 };
 
 use super::guest::{Machine, Member};
@@ -24,7 +24,7 @@ impl World {
             .unwrap_or_else(|| self.observe_own())
     }
 
-    fn observe_infra(&self) -> guestcluster_planner::observed::Infra {
+    fn observe_infra(&self) -> guestcluster_planner::model::observed::Infra {
         let mut infra = self.infra.clone();
         for host in &mut infra.hosts {
             host.ready = !self.hosts_down.contains(&host.name);
@@ -131,8 +131,8 @@ impl World {
         let cluster = self.cluster.as_ref().filter(|_| self.n_plus_one)?;
         let desired = Desired::parse(cluster, &Settings::default()).ok()?;
         let mut fleet = Fleet::default();
-        fleet.add(&desired, &self.status(), &infra.holdings);
-        let mut results = fleet.analyze(&infra.hosts, &infra.usage);
+        n_plus_one::add_guest(&mut fleet, &desired, &self.status(), &infra.holdings);
+        let mut results = n_plus_one::analyze(&fleet, &infra.hosts, &infra.usage);
         let guest = format!("{}/{}", desired.identity.namespace, desired.identity.name);
         Some(FleetView {
             outlook: results.guests.remove(&guest),

@@ -5,14 +5,18 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 
-use guestcluster_api::GuestCluster;
-use guestcluster_api::{GuestClusterStatus, names};
-use guestcluster_planner::action::{Action, Executor, FirstBoot, Kind, Outcome, VersionedRef};
-use guestcluster_planner::decide::endpoint::server;
-use guestcluster_planner::desired::{Identity, SpecErrors, promote};
-use guestcluster_planner::observed::{GuestPod, Observed, Probe};
-use guestcluster_planner::plan_for_invalid_spec;
-use guestcluster_planner::{Desired, Plan, plan, report};
+use guestcluster_api::names;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_planner::facts::endpoint::server;
+use guestcluster_planner::lifecycle::promotion::promote;
+use guestcluster_planner::model::action::{
+    Action, Executor, FirstBoot, Kind, Outcome, Plan, VersionedRef,
+};
+use guestcluster_planner::model::desired::{Desired, Identity, SpecErrors};
+use guestcluster_planner::model::observed::{GuestPod, Observed, Probe};
+use guestcluster_planner::plan::{plan, plan_for_invalid_spec};
+use guestcluster_planner::report;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
@@ -399,7 +403,7 @@ impl World {
 
     fn write_user_data(
         &mut self,
-        config: &guestcluster_planner::action::UserData,
+        config: &guestcluster_planner::model::action::UserData,
     ) -> Result<(), String> {
         let token = format!("t{:05}", self.next_id());
         if config.boot != FirstBoot::Init && !config.waits() {

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use guestcluster_api::{labels, names};
-use guestcluster_planner::action::{Kind, VersionedRef};
-use guestcluster_planner::desired::Identity;
-use guestcluster_planner::observed::Secret;
-use guestcluster_planner::record;
-use guestcluster_planner::volumes::ReclaimPolicy;
-use guestcluster_planner::{Action, Observed};
+use guestcluster_planner::lifecycle::record;
+use guestcluster_planner::model::action::{Action, Kind, VersionedRef};
+use guestcluster_planner::model::desired::Identity;
+use guestcluster_planner::model::observed::{Observed, Secret};
+use guestcluster_planner::model::volumes::ReclaimPolicy;
 
 use super::World;
 
@@ -156,7 +155,7 @@ impl World {
             secret.created_at = text.parse().ok();
         }
         if let Some(text) = annotations.get(labels::JOIN_TURN) {
-            secret.turn = guestcluster_planner::turns::Turn::parse(text);
+            secret.turn = guestcluster_planner::model::turn::Turn::parse(text);
         }
         if let Some(text) = annotations.get(labels::RESTORE_STATUS) {
             secret.restore = serde_json::from_str(text).ok();

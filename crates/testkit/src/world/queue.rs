@@ -5,8 +5,10 @@
 
 use std::sync::Arc;
 
-use guestcluster_api::{GuestCluster, GuestClusterClass};
-use guestcluster_planner::{Observed, Plan, Requeue};
+use guestcluster_api::class::GuestClusterClass;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::model::action::{Plan, Requeue};
+use guestcluster_planner::model::observed::Observed;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::operator::TOLERATED_PROBE_FAILURES;

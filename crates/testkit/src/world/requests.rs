@@ -1,10 +1,10 @@
 //! Simulates the plugin's `replace` and `restart`, and a freeze.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::Role;
 use guestcluster_api::requests::Request;
-use guestcluster_planner::machines::recorded;
-use guestcluster_planner::observed::Vmi;
+use guestcluster_planner::facts::machines::recorded;
+use guestcluster_planner::model::observed::Vmi;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 

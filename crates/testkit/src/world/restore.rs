@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use guestcluster_api::PodFailure;
 use guestcluster_api::backup::BackupLocation;
 use guestcluster_api::labels::Role;
 use guestcluster_api::restore::{
     GATE_PORT, RestorePhase, RestoreRequest, RestoreStatus, SnapshotTask,
 };
-use guestcluster_api::{GuestClusterStatus, names};
-use guestcluster_planner::action::{Action, CaKind, Object, RestoreAction};
-use guestcluster_planner::observed::Probe;
-use guestcluster_planner::restore::server::SnapshotServer;
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_api::{PodFailure, names};
+use guestcluster_planner::model::action::{Action, CaKind, Object, RestoreAction};
+use guestcluster_planner::model::observed::Probe;
+use guestcluster_planner::model::restore::SnapshotServer;
 
 use super::guest::Guest;
 use super::kubevirt::role_of;
@@ -24,7 +24,7 @@ use super::{Fault, World};
 pub(super) struct Restores {
     backup: Option<Arc<Guest>>,
     /// The CA Secret in the backup.
-    pub(super) ca: Option<Arc<guestcluster_planner::observed::Secret>>,
+    pub(super) ca: Option<Arc<guestcluster_planner::model::observed::Secret>>,
     /// The data on the disks of the stopped control plane.
     stopped: Option<Arc<Guest>>,
     /// The Pod and the name of the Secret that owns it.

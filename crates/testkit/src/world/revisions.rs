@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use guestcluster_api::GuestClusterSpec;
 use guestcluster_api::rollout::RolloutPhase;
-use guestcluster_planner::class::rollout::releases;
+use guestcluster_api::spec::GuestClusterSpec;
+use guestcluster_planner::fleet::class::rollout::releases;
 use serde_json::{Value, from_value, json};
 
 use super::{Fleet, World};
@@ -60,7 +60,7 @@ impl World {
 
     fn new_fleet(&self) -> Option<Arc<Fleet>> {
         let class = json!({ "name": self.class.as_ref()?.metadata.name });
-        let mut cluster = crate::cluster("canary").build();
+        let mut cluster = crate::build::cluster("canary").build();
         cluster.spec = from_value(json!({ "classRef": class })).ok()?;
         cluster.spec.control_plane.replicas = 1;
         let mut canary = Self::new(0, cluster).single_step().with_controllers();

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use guestcluster_api::{ConditionType, labels, names};
-use guestcluster_planner::action::{Kind, Object};
+use guestcluster_api::conditions::ConditionType;
+use guestcluster_api::{labels, names};
+use guestcluster_planner::model::action::{Kind, Object};
 use k8s_openapi::jiff::Timestamp;
 
 use super::World;

@@ -1,8 +1,8 @@
 //! Simulates the certificate requests of kubelets.
 
 use guestcluster_pki::{RequestedIdentity, Subject};
-use guestcluster_planner::probes::needs_requests;
-use guestcluster_planner::security::{CertificateRequest, SecurityAction, SecurityState};
+use guestcluster_planner::facts::probes::needs_requests;
+use guestcluster_planner::model::security::{CertificateRequest, SecurityAction, SecurityState};
 
 use super::World;
 

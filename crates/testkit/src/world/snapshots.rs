@@ -3,11 +3,11 @@
 //! Like Longhorn, the storage reports its own clones as done at once, and fills them later.
 
 use guestcluster_api::labels;
-use guestcluster_planner::action::Object;
-use guestcluster_planner::backup::volumes::key;
-use guestcluster_planner::observed::{Disk, Meta};
-use guestcluster_planner::volumes::snapshots::Snapshot;
-use guestcluster_planner::volumes::{CLONE_TYPE, FULL_COPY, ReclaimPolicy};
+use guestcluster_planner::facts::backup::key;
+use guestcluster_planner::model::action::Object;
+use guestcluster_planner::model::observed::{Disk, Meta};
+use guestcluster_planner::model::volumes::snapshots::Snapshot;
+use guestcluster_planner::model::volumes::{CLONE_TYPE, FULL_COPY, ReclaimPolicy};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 

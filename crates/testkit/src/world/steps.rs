@@ -2,13 +2,13 @@
 
 use std::borrow::Cow;
 
-use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::requests::Request;
-use guestcluster_planner::action::Kind;
-use guestcluster_planner::machines::recorded;
-use guestcluster_planner::observed::Pause;
-use guestcluster_planner::{Desired, Observed, Plan};
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_planner::facts::machines::recorded;
+use guestcluster_planner::model::action::{Kind, Plan};
+use guestcluster_planner::model::desired::Desired;
+use guestcluster_planner::model::observed::{Observed, Pause};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::{Fault, Step, World};
@@ -187,7 +187,7 @@ impl World {
     pub fn delete_cluster(&mut self) {
         self.record("a user deletes the cluster");
         let now = self.now;
-        let finalizer = |c: &guestcluster_api::GuestCluster| c.metadata.finalizers.is_some();
+        let finalizer = |c: &guestcluster_api::spec::GuestCluster| c.metadata.finalizers.is_some();
         if self.cluster.as_ref().is_some_and(finalizer) {
             self.edit(|cluster| cluster.metadata.deletion_timestamp = Some(Time(now)));
         } else {
@@ -263,9 +263,9 @@ impl World {
             return (Plan::default(), previous);
         };
         let (desired, errors) = Desired::parse_partial(cluster, &self.settings());
-        if let Some(status) =
-            guestcluster_planner::desired::promote(&desired, observed, &previous, self.now)
-        {
+        if let Some(status) = guestcluster_planner::lifecycle::promotion::promote(
+            &desired, observed, &previous, self.now,
+        ) {
             let mut world = self.clone();
             world.write_status(status);
             return world.dry_run_on(given);

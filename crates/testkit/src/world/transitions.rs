@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use guestcluster_api::{ConditionType, Reason, labels};
-use guestcluster_planner::Blocker;
+use guestcluster_api::conditions::{ConditionType, Reason};
+use guestcluster_api::labels;
+use guestcluster_planner::model::action::Blocker;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 
@@ -135,7 +136,7 @@ impl World {
     }
 
     /// Drops the conditions, which no plan reads and the next reconcile rewrites.
-    pub fn clear_conditions(&mut self) {
+    pub(crate) fn clear_conditions(&mut self) {
         let status = self
             .cluster
             .as_mut()
@@ -146,7 +147,7 @@ impl World {
     }
 
     /// Returns the fault-free transitions in order of preference. Some may have no effect.
-    pub fn transitions(&self) -> Vec<Transition> {
+    pub(crate) fn transitions(&self) -> Vec<Transition> {
         let mut transitions = vec![Transition::Reconcile(ReconcileFault::None)];
         let vmis = || self.objects.vmis.keys();
         let stops = vmis().filter(|name| self.should_stop(name));
@@ -169,7 +170,7 @@ impl World {
     }
 
     /// Returns the transitions that unblock a stuck state: bootstrap timeouts and manual resets.
-    pub fn last_resorts(&self) -> Vec<Transition> {
+    pub(crate) fn last_resorts(&self) -> Vec<Transition> {
         let waits = |name: &String| self.machines.get(name).is_some_and(Machine::has_not_joined);
         let boots = self.objects.vmis.keys().any(waits);
         let resets = self.frozen.iter().cloned().map(Transition::Reset);
@@ -279,7 +280,7 @@ impl World {
     }
 
     /// Whether a remediation is waiting for a timeout or backoff.
-    pub fn awaits_remediation(&self) -> bool {
+    pub(crate) fn awaits_remediation(&self) -> bool {
         let status = self.status();
         let control_plane = &status.control_plane;
         let recent = |time: &Time| self.now.duration_since(time.0) < UNHEALTHY_TIMEOUT;
@@ -292,7 +293,7 @@ impl World {
     }
 
     /// Whether etcd has lost quorum and the plan asks for manual intervention.
-    pub fn needs_intervention(&self) -> bool {
+    pub(crate) fn needs_intervention(&self) -> bool {
         let (plan, _) = self.dry_run();
         let is_loss = |reason| matches!(reason, Reason::QuorumLost | Reason::Lost);
         let reports_loss = |blocker: &Blocker| is_loss(blocker.reason) && blocker.needs_person;
@@ -300,7 +301,7 @@ impl World {
     }
 
     /// Whether an adopted etcd member is down, which it cannot recover from.
-    pub fn has_lost_adopted(&self) -> bool {
+    pub(crate) fn has_lost_adopted(&self) -> bool {
         let is_adopted = |member: &&Member| {
             let node = self.guest.nodes.get(&member.machine);
             node.is_some_and(|node| node.labels.contains_key(labels::ADOPTED))
@@ -310,7 +311,7 @@ impl World {
     }
 
     /// Returns how a terminal state differs from the desired state, if it does.
-    pub fn convergence_error(&self) -> Option<String> {
+    pub(crate) fn convergence_error(&self) -> Option<String> {
         let mut world = self.clone();
         for _ in 0..2 {
             world.transition(&Transition::Reconcile(ReconcileFault::None));

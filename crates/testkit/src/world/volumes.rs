@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_planner::action::NodeAnnotation;
-use guestcluster_planner::observed::{
-    SelectorKey, SelectorOperator, SelectorRequirement, Volume, VolumeAffinity,
-};
-use guestcluster_planner::volumes::{CsiState, ReclaimPolicy};
+use guestcluster_placement::{SelectorKey, SelectorOperator, SelectorRequirement, VolumeAffinity};
+use guestcluster_planner::model::action::NodeAnnotation;
+use guestcluster_planner::model::observed::Volume;
+use guestcluster_planner::model::volumes::{CsiState, ReclaimPolicy};
 
 use super::{Fault, World};
 
@@ -99,7 +98,7 @@ impl World {
             let accepted = sources.map(|specs| &specs.accepted);
             accepted.chain([&cluster.spec, cluster.requested_spec()])
         });
-        let images = specs.flat_map(guestcluster_api::GuestClusterSpec::images);
+        let images = specs.flat_map(guestcluster_api::spec::GuestClusterSpec::images);
         let of_users = images.filter_map(|image| Some(&image.pvc.as_ref()?.name));
         let pvcs = self.objects.pvcs.keys().chain(of_users);
         let volumes = pvcs.map(|pvc| {

@@ -82,6 +82,7 @@ const LAYERS: &[Layer] = &[
         &[
             "api",
             "backup",
+            "bootstrap",
             "bridge",
             "capacity",
             "foreign",
@@ -93,7 +94,10 @@ const LAYERS: &[Layer] = &[
             "yaml",
         ],
     ),
-    with_io("testkit", &["api", "foreign", "pki", "planner"]),
+    with_io(
+        "testkit",
+        &["api", "capacity", "foreign", "pki", "placement", "planner"],
+    ),
     with_io("planner-tests", &["api", "capacity", "planner"]),
     with_io("envtest", &["api", "capacity", "placement", "planner"]),
     with_io("preflight", &[]),

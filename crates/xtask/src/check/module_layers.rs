@@ -17,8 +17,6 @@ struct Layers {
     peers: &'static str,
     /// What one of these modules is called.
     peer: &'static str,
-    /// The layers that keep public paths, and so may re-export and extend what is below them.
-    aliases: &'static [&'static str],
 }
 
 const PLANNER: Layers = Layers {
@@ -31,11 +29,9 @@ const PLANNER: Layers = Layers {
         &["features"],
         &["fleet"],
         &["plan", "report"],
-        &["exports"],
     ],
     peers: "features",
     peer: "feature",
-    aliases: &["exports"],
 };
 
 const OPERATOR: Layers = Layers {
@@ -56,7 +52,6 @@ const OPERATOR: Layers = Layers {
     ],
     peers: "controllers",
     peer: "controller",
-    aliases: &[],
 };
 
 /// Reports every path that does not point down.
@@ -93,7 +88,6 @@ impl Layers {
             Err(error) => return vec![format!("cannot be parsed: {error}")],
         };
         let (owner, Self { peers, peer, .. }) = (self.owner(&module), self);
-        let has_aliases = self.aliases.iter().any(|layer| *owner == [*layer]);
         let outside = format!("is outside this {peer}; move what {peers} share to a lower layer");
         let mut problems = Vec::new();
         for path in &source.paths {
@@ -110,7 +104,6 @@ impl Layers {
                 other if other >= self.rank(&module) => {
                     "is not in a lower layer; move it down, or pass its result as data"
                 }
-                Some(_) if has_aliases => continue,
                 Some(_) if path.is_reexport => {
                     "is re-exported outside its layer; import it directly"
                 }
@@ -159,10 +152,6 @@ mod tests {
             impl From<Own> for Context {}
             mod tests { use super::super::*; }";
         assert_eq!(PLANNER.of_module("features/etcd/decide", text), [""; 0]);
-        assert_eq!(
-            PLANNER.of_module("exports", "pub use crate::plan::plan;"),
-            [""; 0]
-        );
     }
 
     #[test]
@@ -273,12 +262,6 @@ mod tests {
             "use crate as root;",
         ];
         assert_rejected(&PLANNER, "plan", "is an alias", &texts);
-        assert_rejected(
-            &PLANNER,
-            "plan",
-            "not in a lower",
-            &["use crate::exports::Plan;"],
-        );
     }
 
     #[test]

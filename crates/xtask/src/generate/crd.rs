@@ -2,9 +2,11 @@
 
 use anyhow::{Context, Result};
 use guestcluster_api::autoscaler::{Machine, MachineSet};
-use guestcluster_api::{
-    GuestCluster, GuestClusterBackup, GuestClusterClass, GuestClusterRollout, HostMaintenance,
-};
+use guestcluster_api::backup::GuestClusterBackup;
+use guestcluster_api::class::GuestClusterClass;
+use guestcluster_api::host_maintenance::HostMaintenance;
+use guestcluster_api::rollout::GuestClusterRollout;
+use guestcluster_api::spec::GuestCluster;
 use kube::CustomResourceExt;
 use serde_json::{Value, json};
 

@@ -1,9 +1,9 @@
 //! Backups and restores together with add-ons, deletion and recreated objects.
 
 use anyhow::{Context as _, Result, ensure};
-use guestcluster_api::backup::FILE_ANNOTATION;
+use guestcluster_api::backup::{FILE_ANNOTATION, GuestClusterBackup};
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_api::{GuestClusterBackup, labels, names};
+use guestcluster_api::{labels, names};
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim};
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::{Api, Resource, ResourceExt};

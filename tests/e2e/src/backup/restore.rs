@@ -1,8 +1,10 @@
 //! The procedures of `docs/disaster-recovery.md`.
 
 use anyhow::{Context as _, Result, ensure};
+use guestcluster_api::backup::GuestClusterBackup;
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_api::{GuestCluster, GuestClusterBackup, labels, names};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::{labels, names};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};

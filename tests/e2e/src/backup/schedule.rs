@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use guestcluster_api::{GuestClusterBackup, labels};
+use guestcluster_api::backup::GuestClusterBackup;
+use guestcluster_api::labels;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};

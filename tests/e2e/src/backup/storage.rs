@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use guestcluster_api::{GuestClusterBackup, labels};
+use guestcluster_api::backup::GuestClusterBackup;
+use guestcluster_api::labels;
 use guestcluster_infra::addresses::ROUTER;
 use guestcluster_infra::progress::Progress;
 use guestcluster_infra::servers::{self, S3Server};

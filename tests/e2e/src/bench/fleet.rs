@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use futures::{StreamExt as _, TryStreamExt as _};
-use guestcluster_api::GuestCluster;
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_fake_guest::FakeGuests;
 use kube::Api;
 use kube::runtime::WatchStreamExt as _;

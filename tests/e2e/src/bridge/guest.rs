@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use guestcluster_api::GuestCluster;
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_infra::node_image::NodeImage;
 use k8s_openapi::api::core::v1::{Node, Secret};
 use kube::api::ListParams;

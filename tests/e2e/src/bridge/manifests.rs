@@ -1,8 +1,8 @@
 //! Cluster API manifests for a test guest.
 
-use guestcluster_api::GuestCluster;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::{Desired, render};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::manifests;
+use guestcluster_planner::model::desired::{Desired, Settings};
 use serde_json::{Value, json};
 
 /// The guest's CIDRs must not overlap the infrastructure's, which routes its traffic.
@@ -288,7 +288,7 @@ impl Template<'_> {
         let desired = Desired::parse(&cluster, &Settings::default())
             .map_err(|errors| anyhow::anyhow!("{}", errors.0.join("; ")))?;
         // A ClusterResourceSet does not accept a List.
-        let objects: Vec<_> = render::flannel(&desired, api)
+        let objects: Vec<_> = manifests::flannel(&desired, api)
             .iter()
             .map(Value::to_string)
             .collect();

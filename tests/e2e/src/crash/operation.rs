@@ -142,7 +142,7 @@ impl Operation {
             }
             Self::Remediate => delete_vm(cluster).await,
             Self::Delete => {
-                let api = Api::<guestcluster_api::GuestCluster>::namespaced(
+                let api = Api::<guestcluster_api::spec::GuestCluster>::namespaced(
                     cluster.env.client(),
                     cluster.namespace,
                 );
@@ -156,7 +156,7 @@ impl Operation {
     pub async fn wait(self, cluster: &Cluster<'_>) -> anyhow::Result<()> {
         until(self.name(), TIMEOUT, || async {
             if self == Self::Delete {
-                let api = Api::<guestcluster_api::GuestCluster>::namespaced(
+                let api = Api::<guestcluster_api::spec::GuestCluster>::namespaced(
                     cluster.env.client(),
                     cluster.namespace,
                 );

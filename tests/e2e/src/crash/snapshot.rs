@@ -140,8 +140,10 @@ async fn policy(cluster: &Cluster<'_>) -> anyhow::Result<Option<String>> {
 }
 
 async fn conditions(cluster: &Cluster<'_>) -> anyhow::Result<Vec<String>> {
-    let api =
-        Api::<guestcluster_api::GuestCluster>::namespaced(cluster.env.client(), cluster.namespace);
+    let api = Api::<guestcluster_api::spec::GuestCluster>::namespaced(
+        cluster.env.client(),
+        cluster.namespace,
+    );
     let status = api
         .get_opt(cluster.name)
         .await?

@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use guestcluster_api::HostMaintenance;
 use guestcluster_api::host_maintenance::{
-    HostMaintenanceStatus, MaintenancePhase, MaintenanceState,
+    HostMaintenance, HostMaintenanceStatus, MaintenancePhase, MaintenanceState,
 };
 use guestcluster_foreign::core::HostNode;
 use guestcluster_foreign::kubevirt::VirtualMachineInstance;

@@ -11,8 +11,7 @@ use guestcluster_bootstrap::{Reservation, Size};
 use guestcluster_capacity::{
     InitContainer, Kubelet, PodShape, Quantity, Requests, Threshold, guest_memory, resource,
 };
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::Settings;
+use guestcluster_planner::model::desired::{Desired, Settings};
 use k8s_openapi::api::core::v1::{Container, Node, Pod};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity as K8sQuantity;
 use kube::api::ListParams;
@@ -221,7 +220,7 @@ async fn check_nodes(cluster: &Cluster<'_>, is_converged: bool) -> anyhow::Resul
     let desired = Desired::parse(&cluster.get().await?, &Settings::default())?;
     let mut failures = Vec::new();
     for (name, node) in cluster.nodes().await? {
-        let owns_node = |pool: &&guestcluster_planner::desired::Pool| {
+        let owns_node = |pool: &&guestcluster_planner::model::desired::Pool| {
             name.starts_with(&format!("{}-{}-", cluster.name, pool.name))
         };
         let pool = desired.pools.iter().find(owns_node);

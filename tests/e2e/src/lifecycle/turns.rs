@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use guestcluster_api::{labels, names};
-use guestcluster_planner::turns::Turn;
+use guestcluster_planner::model::turn::Turn;
 use serde_json::json;
 
 use super::CHANGE_TIMEOUT;

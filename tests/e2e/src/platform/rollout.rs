@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use guestcluster_api::rollout::{GuestClusterRolloutStatus, RolloutPhase};
-use guestcluster_api::{GuestCluster, GuestClusterRollout, labels};
+use guestcluster_api::labels;
+use guestcluster_api::rollout::{GuestClusterRollout, GuestClusterRolloutStatus, RolloutPhase};
+use guestcluster_api::spec::GuestCluster;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};

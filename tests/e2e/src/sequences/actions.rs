@@ -1,7 +1,9 @@
 //! Carries out the actions, with the commands that the docs give.
 
 use anyhow::{Context as _, Result};
-use guestcluster_api::{GuestCluster, GuestClusterBackup, labels};
+use guestcluster_api::backup::GuestClusterBackup;
+use guestcluster_api::labels;
+use guestcluster_api::spec::GuestCluster;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use guestcluster_api::spec::RotationStep;
-use guestcluster_api::{GuestCluster, names};
+use guestcluster_api::names;
+use guestcluster_api::spec::{GuestCluster, RotationStep};
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Node};
 use kube::api::ListParams;

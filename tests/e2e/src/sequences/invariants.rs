@@ -8,10 +8,10 @@ use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context as _, Result, ensure};
 use futures::future::BoxFuture;
-use guestcluster_api::backup::BackupPhase;
+use guestcluster_api::backup::{BackupPhase, GuestClusterBackup};
+use guestcluster_api::labels;
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_api::spec::DiskPolicy;
-use guestcluster_api::{GuestCluster, GuestClusterBackup, labels};
+use guestcluster_api::spec::{DiskPolicy, GuestCluster};
 use guestcluster_fake_guest::{Admission, Interceptor, Outcome};
 use guestcluster_foreign::cdi::DataVolume;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;

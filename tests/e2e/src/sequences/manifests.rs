@@ -1,7 +1,8 @@
 //! The objects of a sequence's namespace.
 
 use anyhow::Result;
-use guestcluster_api::{GuestCluster, labels};
+use guestcluster_api::labels;
+use guestcluster_api::spec::GuestCluster;
 use serde_json::{Value, json};
 
 use super::Sequence;

@@ -5,9 +5,10 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use guestcluster_api::labels;
 use guestcluster_api::restore::{RestorePhase, RestoreStatus};
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_api::status::AddonPhase;
-use guestcluster_api::{GuestCluster, labels};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::Api;

@@ -2,8 +2,8 @@
 
 use anyhow::{Result, ensure};
 use guestcluster_api::labels::{ADDON_NAME, ADDON_SOURCE};
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::{Desired, render};
+use guestcluster_planner::manifests;
+use guestcluster_planner::model::desired::{Desired, Settings};
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use kube::api::{ListParams, LogParams};
@@ -88,7 +88,7 @@ pub async fn own_cni_without_kube_proxy(env: &TestEnv) -> Result<()> {
     });
     cluster.apply(1, &spec).await?;
     let desired = Desired::parse(&cluster.get().await?, &Settings::default())?;
-    let flannel = render::flannel(&desired, ("${GUESTCLUSTER_API_HOST}", 6443));
+    let flannel = manifests::flannel(&desired, ("${GUESTCLUSTER_API_HOST}", 6443));
     let flannel = json!({ "apiVersion": "v1", "kind": "List", "items": flannel }).to_string();
     let proxy = PROXY.replace("VERSION", &desired.version);
     for (name, text) in [("greeter", GREETER), ("proxy", &proxy), ("cni", &flannel)] {

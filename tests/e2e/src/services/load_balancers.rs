@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use guestcluster_api::labels;
 use guestcluster_infra::addresses::ROUTER;
 use guestcluster_infra::faults::Fault;
-use guestcluster_planner::load_balancers::Limits;
+use guestcluster_planner::model::load_balancers::limits::Limits;
 use k8s_openapi::api::core::v1::{Event, Service};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};

@@ -1,6 +1,6 @@
 //! The rules of the class and rollout CRDs, and the examples that use them.
 
-use guestcluster_planner::class::preview;
+use guestcluster_planner::fleet::class::preview;
 use serde_json::{Value, from_value, json};
 
 use crate::admission::cluster::{

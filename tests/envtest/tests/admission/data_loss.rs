@@ -1,10 +1,9 @@
 //! Edits that destroy data or set a risky flag are admitted with a warning, and other edits without one.
 
-use guestcluster_api::GuestCluster;
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_api::updates::Effect;
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::preview::{Change, preview};
+use guestcluster_planner::fleet::preview::{Change, preview};
+use guestcluster_planner::model::desired::{Desired, Settings};
 use serde_json::{Value, json};
 
 use crate::admission::cluster::{Cluster, GUESTS, User, eventually, guest};

@@ -4,10 +4,9 @@
 
 use std::collections::BTreeSet;
 
-use guestcluster_api::GuestCluster;
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::Settings;
-use guestcluster_testkit::World;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_testkit::world::World;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedMutRandom, IndexedRandom, IteratorRandom};
 use rand::{RngExt, SeedableRng};

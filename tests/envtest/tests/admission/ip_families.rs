@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use guestcluster_planner::Action;
-use guestcluster_planner::action::Kind;
-use guestcluster_planner::load_balancers::{GuestService, Limits};
-use guestcluster_testkit::{ReconcileFault, World, cluster};
+use guestcluster_planner::model::action::{Action, Kind};
+use guestcluster_planner::model::load_balancers::guest_service::GuestService;
+use guestcluster_planner::model::load_balancers::limits::Limits;
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::{ReconcileFault, World};
 use serde_json::{Value, from_value, json};
 
 use crate::admission::cluster::Cluster;

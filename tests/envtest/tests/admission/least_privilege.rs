@@ -76,7 +76,8 @@ nodes | metadata: {name: cordoned, annotations: {a: b, guestcluster.dev/cordoned
 
 async fn check_pods(operator: &User) {
     let path = "/api/v1/namespaces/tenant-a/pods";
-    let pod = guestcluster_planner::backup::pod::base("tenant-a", "a", "image", &[], None);
+    let pod =
+        guestcluster_planner::manifests::backup_pod::base("tenant-a", "a", "image", &[], None);
     for (expected, patch) in cases(
         "
 ok | volumes: [{name: a, emptyDir: {}}, {name: b, secret: {secretName: b}}, {name: c, persistentVolumeClaim: {claimName: c}}]

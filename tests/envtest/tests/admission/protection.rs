@@ -1,6 +1,7 @@
 //! What `deletion.protected` defaults to, and what it refuses.
 
-use guestcluster_api::{GuestCluster, labels};
+use guestcluster_api::labels;
+use guestcluster_api::spec::GuestCluster;
 use serde_json::{Value, json};
 
 use crate::admission::cluster::{Cluster, GUESTS, User, assert_response, eventually, guest};

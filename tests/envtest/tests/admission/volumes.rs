@@ -1,8 +1,8 @@
 //! The CSI controller's manifests, and the policies that confine it.
 
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::volumes::{controller, guest};
-use guestcluster_planner::{Desired, Observed};
+use guestcluster_planner::manifests::csi::{controller, guest};
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::observed::Observed;
 use serde_json::{Value, json};
 
 use crate::admission::cluster::{Cluster, GUESTS, User, assert_response, cases, eventually};
@@ -96,7 +96,7 @@ async fn deploy(cluster: &Cluster) {
         );
         let live = operator.send("POST", &path, &body).await.unwrap();
         assert!(
-            !guestcluster_planner::drift::compare(&body, Some(&live)).has_drifted(),
+            !guestcluster_planner::features::drift::compare(&body, Some(&live)).has_drifted(),
             "{live}"
         );
         if let Some(spec) = body.pointer("/spec/template/spec") {

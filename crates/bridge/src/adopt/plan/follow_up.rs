@@ -25,8 +25,8 @@ pub(in crate::adopt) fn notes(observed: &Observed) -> Vec<String> {
             "Service {} remains the endpoint and selects new machines by the labels {} and {}. A \
              machine is removed from the Service before it is stopped.",
             capi::endpoint_service(name),
-            capi::CLUSTER_NAME,
-            capi::ROLE
+            labels::CAPI_CLUSTER,
+            labels::CAPI_ROLE
         ),
         "KubeVirt's cloud provider and CSI driver keep working, because the VM labels and Node \
          annotations they need are kept. Do not enable spec.volumes beside that driver. \

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::{labels, names};
-use guestcluster_planner::render;
+use guestcluster_planner::manifests;
 use serde_json::json;
 
 use super::step::{Context, Goal, Step};
@@ -118,7 +118,7 @@ fn keep_secrets(context: &Context<'_>) -> Step {
             let object = object.clone();
             changes.push(Change::Disown { object, owners });
         }
-        let mut labels = render::cluster_labels(context.desired);
+        let mut labels = manifests::cluster_labels(context.desired);
         labels.extend(purpose.map(|purpose| (labels::SECRET.to_owned(), purpose.to_owned())));
         changes.push(set_labels(object, labels));
     }
@@ -168,12 +168,12 @@ fn label_machine(context: &Context<'_>, member: &Member) -> Vec<Change> {
     let Some(pool) = desired.pool(&pool(member, &desired.identity.name)) else {
         return Vec::new();
     };
-    let mut common = render::machine_labels(desired, pool, name);
+    let mut common = manifests::machine_labels(desired, pool, name);
     common.insert(labels::ADOPTED.to_owned(), "true".to_owned());
     let vm_labels = common.clone().into_iter().chain([(
         labels::TEMPLATE_HASH.to_owned(),
         // Set only once, so that later spec changes roll the machine.
-        template_hash(context, name).unwrap_or_else(|| render::template_hash(desired, pool)),
+        template_hash(context, name).unwrap_or_else(|| manifests::template_hash(desired, pool)),
     )]);
     let mut pod_labels = common.clone();
     if member.is_control_plane() {
@@ -225,7 +225,7 @@ fn pool(member: &Member, cluster: &str) -> String {
 fn label_service_and_namespace(context: &Context<'_>) -> Step {
     let observed = context.before;
     let service = observed.endpoint_service().and_then(Object::from_manifest);
-    let labels = render::cluster_labels(context.desired);
+    let labels = manifests::cluster_labels(context.desired);
     let mut changes: Vec<_> = service
         .map(|service| set_labels(service, labels))
         .into_iter()

@@ -1,6 +1,6 @@
 //! A step of an adoption and the inputs it is built from.
 
-use guestcluster_planner::Desired;
+use guestcluster_planner::model::desired::Desired;
 use serde::Serialize;
 
 use crate::adopt::change::Change;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::labels;
-use guestcluster_planner::render;
+use guestcluster_planner::manifests;
 use serde_json::{Map, Value, json};
 
 use super::shadow::set_labels;
@@ -11,7 +11,6 @@ use super::step::{Context, Goal, Step};
 use crate::adopt::change::Change;
 use crate::adopt::inventory::{Member, deletion_order};
 use crate::adopt::observed::{Backup, Kind, Object, finalizers, name};
-use crate::capi;
 
 pub(in crate::adopt) fn take_over(context: &Context<'_>) -> Vec<Step> {
     vec![
@@ -64,7 +63,7 @@ fn scrub(context: &Context<'_>) -> Step {
     let bootstrap = context.members.iter().filter_map(Member::bootstrap_secret);
     let bootstrap = bootstrap.filter(|name| context.before.secret(name).is_some());
     let retained = bootstrap.map(|name| Object::new(Kind::Secret, name));
-    let mut labels = render::cluster_labels(context.desired);
+    let mut labels = manifests::cluster_labels(context.desired);
     let purpose = labels::secret_purpose::ADOPTION.to_owned();
     labels.insert(labels::SECRET.to_owned(), purpose);
     let retained = retained.chain([Backup::secret(&context.before.name)]);
@@ -124,7 +123,7 @@ pub(super) fn unpause(guest_cluster: Object) -> [Change; 2] {
 /// Adds the label that the operator uses to take Pods out of the endpoint, and drops keys that new
 /// machines lack.
 fn selector(service: &Value) -> Value {
-    let kept = [capi::CLUSTER_NAME, capi::ROLE];
+    let kept = [labels::CAPI_CLUSTER, labels::CAPI_ROLE];
     let current = service["spec"]["selector"].as_object();
     let keys = current.into_iter().flat_map(Map::keys);
     let removed = keys.filter(|key| !kept.contains(&key.as_str()));

@@ -357,7 +357,7 @@ impl Restore<'_> {
 
 /// Returns whether an adoption writes this label or annotation.
 fn is_managed_key(key: &str) -> bool {
-    let others = [labels::MANAGED_BY, capi::CLUSTER_NAME, capi::ROLE];
+    let others = [labels::MANAGED_BY, labels::CAPI_CLUSTER, labels::CAPI_ROLE];
     key.starts_with(labels::GROUP) || others.contains(&key)
 }
 

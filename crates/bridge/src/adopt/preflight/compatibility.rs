@@ -262,7 +262,7 @@ fn unrelated_objects(input: &Input<'_>) -> Vec<String> {
     let clusters = clusters.filter(|cluster| name(cluster) != input.observed.name);
     let vms = input.observed.all(Kind::VirtualMachine).iter();
     let vms = vms.filter(|vm| {
-        let owners = [capi::CLUSTER_NAME, labels::CLUSTER];
+        let owners = [labels::CAPI_CLUSTER, labels::CLUSTER];
         owners.into_iter().all(|key| label(vm, key).is_none())
     });
     let clusters = clusters.map(|object| Object::new(Kind::Cluster, name(object)));

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use guestcluster_api::labels;
 use serde_json::Value;
 
 use super::verdict::{Input, Reason, Verdict};
@@ -81,8 +82,8 @@ fn address(input: &Input<'_>, service: &Value, host: &str, port: i32, verdict: &
 fn selector(input: &Input<'_>, service: &Value, verdict: &mut Verdict) {
     let selector: BTreeMap<String, String> = parsed(service, "/spec/selector");
     let mut desired = [
-        (capi::ROLE, "control-plane"),
-        (capi::CLUSTER_NAME, &*input.observed.name),
+        (labels::CAPI_ROLE, "control-plane"),
+        (labels::CAPI_CLUSTER, &*input.observed.name),
     ]
     .into_iter();
     if !desired.all(|(key, value)| selector.get(key).is_some_and(|found| found == value)) {

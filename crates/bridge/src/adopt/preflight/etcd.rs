@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use guestcluster_api::names::secrets;
+
 use super::verdict::{Input, Reason, Verdict};
 use crate::adopt::observed::{EtcdPod, condition, kind_and_name, probe_error};
 use crate::import::value::text;
@@ -20,7 +22,7 @@ pub(super) fn check(input: &Input<'_>, verdict: &mut Verdict) {
             format!("cannot check Nodes and etcd members: {reason}"),
             format!(
                 "run this where the guest's API is reachable, with permission to get Secret {}",
-                crate::capi::kubeconfig_secret(&input.observed.name)
+                secrets::kubeconfig(&input.observed.name)
             ),
         );
         return;

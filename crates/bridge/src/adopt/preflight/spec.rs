@@ -3,7 +3,7 @@
 
 use guestcluster_api::names;
 use guestcluster_bootstrap::Version;
-use guestcluster_planner::cidr::Cidr;
+use guestcluster_planner::model::cidr::Cidr;
 use serde_json::Value;
 
 use super::verdict::{Input, Reason, Verdict};

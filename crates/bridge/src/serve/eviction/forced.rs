@@ -8,10 +8,10 @@ use kube::ResourceExt;
 
 use super::BLOCKED_POLL;
 use super::checks::{live_migrates, needs_eviction, restart_blocker};
-use crate::serve::action::{Action, Plan, Target};
+use crate::serve::action::{Action, Plan};
 use crate::serve::host_capacity::{self, HostCapacity};
 use crate::serve::machine::owns_vm;
-use crate::serve::observed::{Infra, Machine, Observed};
+use crate::serve::observed::{Infra, Machine, Observed, Target};
 use crate::serve::quorum;
 
 /// Stops at most one machine, and none if `plan` already stops one.

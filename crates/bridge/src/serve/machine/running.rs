@@ -1,7 +1,7 @@
 //! Reconciles a machine with a running VMI: bootstrap check, provider ID and readiness.
 
 use guestcluster_foreign::kubevirt::VirtualMachineInstance;
-use guestcluster_planner::observed::Probe;
+use guestcluster_planner::model::observed::Probe;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::capi;

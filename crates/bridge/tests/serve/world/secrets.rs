@@ -1,7 +1,8 @@
 //! User-data Secrets. Machines that name the same bootstrap Secret see the same one.
 
 use guestcluster_bridge::capi;
-use guestcluster_bridge::serve::{Action, Machine, Observed, UserData};
+use guestcluster_bridge::serve::action::Action;
+use guestcluster_bridge::serve::observed::{Machine, Observed, UserData};
 use kube::ResourceExt;
 
 pub fn apply(observed: &mut Observed, action: &Action) {

@@ -4,8 +4,10 @@ use anyhow::{Result, anyhow, ensure};
 use guestcluster_api::spec::Image;
 use guestcluster_capacity::Quantity;
 use guestcluster_operator::cache::isolation::host_addresses;
-use guestcluster_planner::baking::{BakeSettings, network_data, source_in};
-use guestcluster_planner::site::{request_early_address, site_egress};
+use guestcluster_planner::manifests::network_policy::egress::site_egress;
+use guestcluster_planner::manifests::{network_data, source_in};
+use guestcluster_planner::model::baking::BakeSettings;
+use guestcluster_planner::model::site::load_balancing::request_early_address;
 use serde_json::{Value, json};
 
 use super::LiveOptions;
@@ -261,8 +263,9 @@ fn egress_policy(cluster: &Snapshot) -> Option<Value> {
     let mut closed = settings.infra_pod_ranges;
     for host in cluster.nodes.iter().flatten() {
         let cidrs = host.spec.pod_cidrs.iter();
-        closed
-            .extend(cidrs.filter_map(|text| text.parse::<guestcluster_planner::cidr::Cidr>().ok()));
+        closed.extend(
+            cidrs.filter_map(|text| text.parse::<guestcluster_planner::model::cidr::Cidr>().ok()),
+        );
         closed.extend(host_addresses(host));
     }
     let mut rules = site_egress(&settings.isolation, &closed);

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use guestcluster_capacity::{Host, Rounding, Usage, amount, resource};
-use guestcluster_planner::n_plus_one::{Analysis, Feasibility, Fleet, shortfall_message};
+use guestcluster_planner::facts::n_plus_one;
+use guestcluster_planner::model::n_plus_one::{Analysis, Feasibility, Fleet, shortfall_message};
 use serde::Serialize;
 
 pub struct Capacity {
@@ -35,7 +36,7 @@ struct Bar {
 
 impl Capacity {
     pub fn new(fleet: Fleet, hosts: Vec<Host>, usage: Usage) -> Self {
-        let analysis = fleet.analyze(&hosts, &usage);
+        let analysis = n_plus_one::analyze(&fleet, &hosts, &usage);
         Self {
             fleet,
             hosts,

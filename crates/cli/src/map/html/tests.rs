@@ -4,8 +4,8 @@ mod browser;
 
 use guestcluster_api::labels;
 use guestcluster_capacity::{Host, Quantity, Requests, Usage};
-use guestcluster_planner::inventory::{Link, State};
-use guestcluster_planner::n_plus_one::{Fleet, FleetMachine};
+use guestcluster_planner::facts::inventory::{Link, State};
+use guestcluster_planner::model::n_plus_one::{Fleet, FleetMachine};
 use kube::ResourceExt;
 use serde_json::json;
 

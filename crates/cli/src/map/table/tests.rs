@@ -1,7 +1,7 @@
 //! Snapshot tests of the table.
 
 use guestcluster_foreign::core::HostNode;
-use guestcluster_planner::inventory::{Link, State};
+use guestcluster_planner::facts::inventory::{Link, State};
 use serde_json::json;
 
 use super::super::rows::rows;

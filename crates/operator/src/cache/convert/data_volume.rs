@@ -2,8 +2,8 @@
 
 use guestcluster_api::labels;
 use guestcluster_foreign::cdi::{DataVolume, DataVolumeStatus};
-use guestcluster_planner::observed::Disk;
-use guestcluster_planner::volumes::{CLONE_TYPE, FULL_COPY};
+use guestcluster_planner::model::observed::Disk;
+use guestcluster_planner::model::volumes::{CLONE_TYPE, FULL_COPY};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 

@@ -1,8 +1,8 @@
 //! Converts object metadata.
 
 use guestcluster_api::labels;
-use guestcluster_planner::networks::NicRecord;
-use guestcluster_planner::observed::Meta;
+use guestcluster_planner::model::networks::NicRecord;
+use guestcluster_planner::model::observed::Meta;
 use kube::{Resource, ResourceExt};
 
 use crate::infra_api::has_label;

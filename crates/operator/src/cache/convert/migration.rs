@@ -8,10 +8,11 @@ use guestcluster_foreign::core::LauncherPod;
 use guestcluster_foreign::kubevirt::{
     self as kubevirt, VirtualMachineInstance, VirtualMachineInstanceMigration, VmCondition,
 };
-use guestcluster_planner::observed::{
+use guestcluster_planner::facts::inventory;
+use guestcluster_planner::model::digest::RENDER;
+use guestcluster_planner::model::observed::{
     Migratable, Migration, MigrationPolicy, PodAddresses, Progress,
 };
-use guestcluster_planner::{inventory, render};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
@@ -131,7 +132,7 @@ pub(crate) fn migration(
 pub(crate) fn migration_policy(object: &kubevirt::MigrationPolicy) -> MigrationPolicy {
     MigrationPolicy {
         meta: meta(object),
-        render: object.annotations().get(render::RENDER).cloned(),
+        render: object.annotations().get(RENDER).cloned(),
     }
 }
 
@@ -171,7 +172,7 @@ mod tests {
         }
     }
 
-    fn observe(status: &Value) -> guestcluster_planner::observed::Vmi {
+    fn observe(status: &Value) -> guestcluster_planner::model::observed::Vmi {
         let object = json!({ "metadata": {}, "spec": {}, "status": status });
         to_vmi(&serde_json::from_value(object).unwrap(), None)
     }

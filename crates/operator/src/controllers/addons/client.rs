@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use guestcluster_api::labels::managers::GUEST_MANIFESTS;
-use guestcluster_planner::addons::inventory::{Entry, Inventory, ObjectId};
-use guestcluster_planner::addons::sync::GuestObjects;
+use guestcluster_planner::features::addons::guest_objects::GuestObjects;
+use guestcluster_planner::features::addons::inventory::{Entry, Inventory, ObjectId};
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::clock::{Instant, monotonic};
 use guestcluster_shell::error::Error as CallError;

@@ -1,9 +1,9 @@
 //! Reads and parses the sources of a guest's add-ons.
 
 use guestcluster_api::labels::ADDON_SOURCE;
-use guestcluster_planner::addons::manifest::{Files, Usage, parse};
-use guestcluster_planner::addons::sync::Loaded;
-use guestcluster_planner::addons::{Request, Source};
+use guestcluster_planner::features::addons::manifest::{Files, Usage, parse};
+use guestcluster_planner::features::addons::sync::Loaded;
+use guestcluster_planner::model::addons::{Request, Source};
 
 use crate::error::Error;
 use crate::infra_api::{InfraApi, Namespaced, config_map_data, opted_in, secret_data};

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use guestcluster_api::labels::ADDON_SOURCE;
 use guestcluster_envtest::{Server, tools};
-use guestcluster_planner::addons::sync::GuestObjects;
-use guestcluster_planner::addons::{Addon, Request, Source};
+use guestcluster_planner::features::addons::guest_objects::GuestObjects;
+use guestcluster_planner::model::addons::{Addon, Request, Source};
 use guestcluster_shell::apply::Writer;
 use serde_json::{Value, json};
 
@@ -154,7 +154,7 @@ fn reports_only_a_lasting_error_and_only_once() {
     };
     let target = ClientKey {
         cluster: key.clone(),
-        authority: guestcluster_planner::action::CaKind::Kubernetes,
+        authority: guestcluster_planner::model::action::CaKind::Kubernetes,
         secret_version: String::new(),
         url: String::new(),
         server_name: None,

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use guestcluster_api::{GuestCluster, GuestClusterBackup, Reason};
-use guestcluster_planner::backup::{self, History};
-use guestcluster_shell::NamespacedName;
+use guestcluster_api::backup::GuestClusterBackup;
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::features::backup::{self, History};
 use guestcluster_shell::clock::now;
 use guestcluster_shell::metrics::Sink;
+use guestcluster_shell::store::NamespacedName;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::cache::backups::StorageChecks;
@@ -68,7 +70,7 @@ fn emit(
         let is_dormant = cluster
             .status
             .as_ref()
-            .is_some_and(guestcluster_planner::hibernation::is_dormant);
+            .is_some_and(guestcluster_planner::facts::mode::is_dormant);
         let values = [
             (!is_dormant).then(|| f64::from(state.reason == Reason::BackupVerified)),
             history.completed().next().map(|last| seconds(last.started)),

@@ -14,7 +14,7 @@ use guestcluster_backup::archive::{Header, Manifest, RESOURCES};
 use guestcluster_backup::etcd::Tls;
 use guestcluster_backup::task::{self, Source};
 use guestcluster_backup::{Keys, Store, earlier, rehearsal, restore};
-use guestcluster_planner::backup::pod::DOWNLOAD_PORT;
+use guestcluster_planner::features::backup::pod::DOWNLOAD_PORT;
 use guestcluster_shell::clock::now;
 use serde::de::DeserializeOwned;
 

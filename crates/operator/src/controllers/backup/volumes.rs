@@ -1,10 +1,12 @@
 //! Creates and deletes the VolumeSnapshots of backups.
 
-use guestcluster_api::{GuestClusterBackup, labels};
+use guestcluster_api::backup::GuestClusterBackup;
+use guestcluster_api::labels;
 use guestcluster_foreign::snapshot::VolumeSnapshot;
-use guestcluster_planner::backup::{Input, volumes};
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::facts::backup;
+use guestcluster_planner::features::backup::{Input, volumes};
 use guestcluster_shell::error::{Class, Classify};
+use guestcluster_shell::store::NamespacedName;
 use serde_json::Value;
 
 use super::Reconcile;
@@ -51,7 +53,7 @@ impl Reconcile<'_> {
         ) else {
             return Ok(());
         };
-        for (name, _) in volumes::of_file(&snapshots, &location.file) {
+        for (name, _) in backup::of_file(&snapshots, &location.file) {
             let name = NamespacedName::new(&self.guest.namespace, name);
             if let Some(snapshot) = stores.snapshots.get(&name) {
                 self.delete_cached(snapshot.as_ref()).await?;

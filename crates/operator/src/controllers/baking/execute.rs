@@ -3,8 +3,8 @@
 use guestcluster_api::labels;
 use guestcluster_foreign::cdi::DataVolume;
 use guestcluster_foreign::kubevirt::VirtualMachine;
-use guestcluster_planner::action::Kind;
-use guestcluster_planner::baking::Write;
+use guestcluster_planner::fleet::baking::Write;
+use guestcluster_planner::model::action::Kind;
 use guestcluster_shell::apply::Target;
 use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::expectations::Expectations;

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use guestcluster_api::labels;
-use guestcluster_planner::baking::{Builder, NodeImage, Quotas};
+use guestcluster_planner::fleet::baking::{Builder, Quotas};
+use guestcluster_planner::model::baking::NodeImage;
 use kube::ResourceExt;
 use tracing::warn;
 

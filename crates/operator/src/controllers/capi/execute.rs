@@ -4,15 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use guestcluster_api::labels::managers;
+use guestcluster_api::names::secrets;
 use guestcluster_bridge::capi as names;
-use guestcluster_bridge::serve::{Action, Observed, Owner, Plan};
+use guestcluster_bridge::serve::action::{Action, Owner, Plan};
+use guestcluster_bridge::serve::observed::Observed;
 use guestcluster_foreign::capk::{KubevirtCluster, KubevirtMachine};
 use guestcluster_foreign::core::SlimService;
 use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
-use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::clock::{Instant, monotonic};
 use guestcluster_shell::error::{Class, Classify};
+use guestcluster_shell::store::NamespacedName;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use kube::core::PartialObjectMeta;
@@ -281,7 +283,7 @@ impl Context {
         action: &Action,
         state: &mut ClusterState,
     ) -> Result<(), Error> {
-        let name = names::kubeconfig_secret(&key.name);
+        let name = secrets::kubeconfig(&key.name);
         let client = self.guests.patient(key, &name).await?;
         let guest = GuestApi {
             way: Connection::Client(patient::yielding(client, self.queue.clone(), key.clone())),

@@ -1,9 +1,10 @@
 //! Extra resources that are deleted with their Cluster. Listing them once is cheaper than a watch.
 
+use guestcluster_api::labels;
 use guestcluster_bridge::capi as names;
-use guestcluster_bridge::serve::{ExtraKind, Target};
-use guestcluster_planner::observed::Probe;
-use guestcluster_shell::NamespacedName;
+use guestcluster_bridge::serve::observed::{ExtraKind, Target};
+use guestcluster_planner::model::observed::Probe;
+use guestcluster_shell::store::NamespacedName;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{ConfigMap, ServiceAccount};
 use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
@@ -76,7 +77,7 @@ impl Context {
         }
         let api: Api<PartialObjectMeta<K>> = self.local.api(&key.namespace);
         let labels = [
-            (names::CLUSTER_NAME, &*key.name),
+            (labels::CAPI_CLUSTER, &*key.name),
             (names::TEMPLATE_KIND, names::EXTRA_RESOURCE),
         ];
         let selector = labels.map(|(label, value)| format!("{label}={value}"));

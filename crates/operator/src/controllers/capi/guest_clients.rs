@@ -7,7 +7,8 @@ use std::sync::Mutex;
 
 use guestcluster_bridge::capi::KUBECONFIG_KEY;
 use guestcluster_shell::clock::monotonic;
-use guestcluster_shell::{NamespacedName, kubeconfig};
+use guestcluster_shell::kubeconfig;
+use guestcluster_shell::store::NamespacedName;
 use kube::{Client, Config};
 
 use crate::error::Error;

@@ -1,14 +1,14 @@
 //! Caches and writes for a cluster that runs VMs: the local cluster or an external one.
 
+use guestcluster_api::labels;
 use guestcluster_bridge::capi as names;
-use guestcluster_bridge::serve::Target;
+use guestcluster_bridge::serve::observed::Target;
 use guestcluster_foreign::core::{LauncherPod, SlimService};
 use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
-use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::{self, Deleted, Writer};
 use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::expectations::Expectations;
-use guestcluster_shell::store::Store;
+use guestcluster_shell::store::{NamespacedName, Store};
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{ListParams, PropagationPolicy};
 use kube::core::PartialObjectMeta;
@@ -53,7 +53,7 @@ impl InfraCluster {
         watches: &mut Watches,
         writer: &Writer,
     ) -> Self {
-        let secrets = watches.owned(|w| w.labels(names::CLUSTER_NAME));
+        let secrets = watches.owned(|w| w.labels(labels::CAPI_CLUSTER));
         let launchers = watches.empty_store();
         let namespace = Some(namespace.to_owned());
         Self::new(client, watches, writer, namespace, launchers, secrets)
@@ -69,7 +69,7 @@ impl InfraCluster {
     ) -> Self {
         let vms = watches.owned(|w| w.labels(names::MACHINE_NAME));
         let vmis = watches.owned(|w| w.labels(names::MACHINE_NAME));
-        let services = watches.owned(|w| w.labels(names::CLUSTER_NAME));
+        let services = watches.owned(|w| w.labels(labels::CAPI_CLUSTER));
         let expectations = Expectations::new()
             .with(&vms)
             .with(&vmis)

@@ -5,18 +5,17 @@ use std::sync::Arc;
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::labels;
-use guestcluster_api::names::CONTROL_PLANE_PRIORITY_CLASS;
-use guestcluster_bridge::capi as names;
-use guestcluster_bridge::serve::{
-    self, Guest, Infra, Machine, Observed, RETRY_BACKOFF, Refusal, UserData,
-};
+use guestcluster_api::names::{CONTROL_PLANE_PRIORITY_CLASS, secrets};
+use guestcluster_bridge::serve::action::RETRY_BACKOFF;
+use guestcluster_bridge::serve::observed::{Guest, Infra, Machine, Observed, Refusal, UserData};
+use guestcluster_bridge::{capi as names, serve};
 use guestcluster_foreign::capk::{KubevirtCluster, KubevirtMachine};
 use guestcluster_foreign::core::LauncherPod;
-use guestcluster_planner::maintenance;
-use guestcluster_planner::n_plus_one::Feasibility;
-use guestcluster_planner::observed::Probe;
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::fleet::maintenance;
+use guestcluster_planner::model::n_plus_one::Feasibility;
+use guestcluster_planner::model::observed::Probe;
 use guestcluster_shell::clock::{Instant, monotonic};
+use guestcluster_shell::store::NamespacedName;
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::PartialObjectMeta;
 use kube::{Resource, ResourceExt};
@@ -225,7 +224,7 @@ impl Context {
         filter: &NodeFilter,
         state: &mut ClusterState,
     ) -> Probe<Guest> {
-        let name = names::kubeconfig_secret(&key.name);
+        let name = secrets::kubeconfig(&key.name);
         let Some(secret) = self
             .stores
             .secrets
@@ -279,7 +278,7 @@ pub(super) fn machine_location(
 ) -> Option<Location> {
     let template = machine.spec.virtual_machine_template.metadata.as_ref();
     let namespace = template.and_then(|meta| meta.namespace.as_deref());
-    let secret = serve::infra_secret(infra, machine)?;
+    let secret = serve::observed::infra_secret(infra, machine)?;
     Some(Location::new(secret, &key.namespace, namespace))
 }
 

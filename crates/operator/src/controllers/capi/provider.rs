@@ -3,16 +3,15 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use guestcluster_api::HostMaintenance;
-use guestcluster_bridge::serve::Schema;
+use guestcluster_api::host_maintenance::HostMaintenance;
+use guestcluster_bridge::serve::observed::Schema;
 use guestcluster_foreign::core::HostNode;
-use guestcluster_shell::NamespacedName;
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::backoff::Jitter;
 use guestcluster_shell::health::Health;
 use guestcluster_shell::queue::{Limits, Loop};
 use guestcluster_shell::shutdown::Shutdown;
-use guestcluster_shell::store::Store;
+use guestcluster_shell::store::{NamespacedName, Store};
 use k8s_openapi::api::scheduling::v1::PriorityClass;
 use kube::Client;
 use kube::core::PartialObjectMeta;

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use guestcluster_bridge::serve::{Action, Guest};
-use guestcluster_planner::observed::Probe;
-use guestcluster_shell::NamespacedName;
+use guestcluster_bridge::serve::action::Action;
+use guestcluster_bridge::serve::observed::Guest;
+use guestcluster_planner::model::observed::Probe;
 use guestcluster_shell::clock::Instant;
+use guestcluster_shell::store::NamespacedName;
 
 use super::lookups::Lookups;
 use crate::mutex::lock;

@@ -1,12 +1,12 @@
 //! Detects the CAPK CRD schema and reports the capacity of KubevirtMachineTemplates.
 
 use guestcluster_bridge::capi as names;
-use guestcluster_bridge::serve::{Schema, capacity};
+use guestcluster_bridge::serve::capacity;
+use guestcluster_bridge::serve::observed::Schema;
 use guestcluster_foreign::capk::contract::POLL_SECONDS;
 use guestcluster_foreign::capk::{KubevirtMachineTemplate, KubevirtMachineTemplateStatus};
-use guestcluster_shell::NamespacedName;
-use guestcluster_shell::queue::Queue;
-use guestcluster_shell::queue::Requeue;
+use guestcluster_shell::queue::{Queue, Requeue};
+use guestcluster_shell::store::NamespacedName;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::{Api, Client, ResourceExt};
 

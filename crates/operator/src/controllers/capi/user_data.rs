@@ -2,9 +2,11 @@
 
 use guestcluster_api::labels;
 use guestcluster_bridge::capi as names;
-use guestcluster_bridge::serve::{Action, Target, user_data};
+use guestcluster_bridge::serve::action::Action;
+use guestcluster_bridge::serve::observed::Target;
+use guestcluster_bridge::serve::user_data;
 use guestcluster_pki::SecretData;
-use guestcluster_shell::NamespacedName;
+use guestcluster_shell::store::NamespacedName;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use kube::core::PartialObjectMeta;
@@ -129,7 +131,7 @@ async fn scrubbed_user_data(
 /// Returns the labels that identify a machine's Secret in any namespace.
 fn machine_labels(key: &NamespacedName, machine: &str) -> [(String, String); 3] {
     [
-        (names::CLUSTER_NAME, &*key.name),
+        (labels::CAPI_CLUSTER, &*key.name),
         (names::MACHINE_NAME, machine),
         (names::MACHINE_NAMESPACE, &*key.namespace),
     ]

@@ -2,12 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use guestcluster_api::{GuestCluster, GuestClusterClass};
+use guestcluster_api::class::GuestClusterClass;
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_foreign::core::HostCondition;
-use guestcluster_planner::class::rollout::{
-    DaemonSetProgress, InfraVersions, Input, is_finished, is_refresh_due, is_stage_due, plan,
+use guestcluster_planner::fleet::class::rollout::daemon_sets::DaemonSetProgress;
+use guestcluster_planner::fleet::class::rollout::refresh::is_refresh_due;
+use guestcluster_planner::fleet::class::rollout::{
+    InfraVersions, Input, is_finished, is_stage_due, plan,
 };
-use guestcluster_planner::observed::Probe;
+use guestcluster_planner::model::observed::Probe;
 use guestcluster_shell::clock::now;
 use guestcluster_shell::events::{EventRecord, Severity};
 use k8s_openapi::api::apps::v1::DaemonSet;

@@ -3,16 +3,19 @@
 use std::time::Duration;
 
 use guestcluster_api::class::AppliedClass;
-use guestcluster_api::{GuestCluster, Reason};
-use guestcluster_planner::class::rollout::{releases, with_rollouts};
-use guestcluster_planner::class::{frozen, guest_status, needs_admission, refuse_restore, reject};
-use guestcluster_planner::credentials::only_revokes;
-use guestcluster_planner::desired::InForce;
-use guestcluster_shell::NamespacedName;
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::fleet::class::rollout::releases;
+use guestcluster_planner::fleet::class::rollout::withdrawal::with_rollouts;
+use guestcluster_planner::fleet::class::{frozen, needs_admission, refuse_restore, reject};
+use guestcluster_planner::model::access::only_revokes;
+use guestcluster_planner::model::desired::InForce;
+use guestcluster_planner::report::class::guest_status;
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::clock::now;
 use guestcluster_shell::error::Error as CallError;
 use guestcluster_shell::queue::Requeue;
+use guestcluster_shell::store::NamespacedName;
 use kube::api::PostParams;
 
 use super::events::publish_transitions;

@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 
 use guestcluster_api::autoscaler::{DELETE_MACHINE, Machine};
 use guestcluster_api::{labels, names};
-use guestcluster_planner::action::Kind;
-use guestcluster_planner::autoscaling::AutoscalerState;
-use guestcluster_planner::render;
-use guestcluster_planner::volumes::CsiObject;
-use guestcluster_shell::NamespacedName;
-use guestcluster_shell::store::Store;
+use guestcluster_planner::model::action::Kind;
+use guestcluster_planner::model::autoscaling::AutoscalerState;
+use guestcluster_planner::model::digest::RENDER;
+use guestcluster_planner::model::volumes::CsiObject;
+use guestcluster_shell::store::{NamespacedName, Store};
 use kube::api::ListParams;
 use kube::{Resource, ResourceExt};
 use tracing::warn;
@@ -57,7 +56,7 @@ fn add<K: Resource>(state: &mut AutoscalerState, scope: &Scope<'_>, kind: Kind, 
     for live in of_cluster(store, scope.key, &scope.desired.identity.uid) {
         let object = CsiObject {
             meta: convert::meta(live.as_ref()),
-            render: live.annotations().get(render::RENDER).cloned(),
+            render: live.annotations().get(RENDER).cloned(),
         };
         state.objects.insert((kind, live.name_any()), object);
     }

@@ -7,8 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::FutureExt;
-use guestcluster_planner::Observed;
-use guestcluster_planner::observed::{Components, Refusal};
+use guestcluster_planner::model::observed::{Components, Observed, Refusal};
 use guestcluster_shell::clock::{Instant, monotonic, now};
 use tokio::task::JoinHandle;
 
@@ -188,7 +187,7 @@ pub(super) async fn observe(
 
 #[cfg(test)]
 mod tests {
-    use guestcluster_planner::observed::{Etcd, EtcdMember, Probe};
+    use guestcluster_planner::model::observed::{Etcd, EtcdMember, Probe};
 
     use super::*;
 

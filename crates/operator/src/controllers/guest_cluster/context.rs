@@ -1,6 +1,6 @@
 //! What all reconciles share, and the parts of it that are handed to a step or feature.
 
-use guestcluster_planner::desired::Settings;
+use guestcluster_planner::model::desired::Settings;
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::events::Events;
 use guestcluster_shell::expectations::Expectations;

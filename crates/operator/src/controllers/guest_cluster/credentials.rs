@@ -9,9 +9,9 @@ use guestcluster_bootstrap::OtherGeneration;
 use guestcluster_pki::{
     CertificateAuthority, ClusterPki, EncryptionKey, SecretData, ServiceAccountKeys,
 };
-use guestcluster_planner::action::{CaKind, CredentialsAction};
-use guestcluster_planner::credentials::Keys;
-use guestcluster_planner::render::RENDER;
+use guestcluster_planner::model::action::{CaKind, CredentialsAction};
+use guestcluster_planner::model::digest::RENDER;
+use guestcluster_planner::model::keys::Keys;
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::PartialObjectMeta;
 use serde_json::{Value, json};

@@ -8,8 +8,11 @@ use std::time::Duration;
 
 use guestcluster_api::names;
 use guestcluster_pki::KubeconfigFacts;
-use guestcluster_planner::Observed;
-use guestcluster_planner::drift::{Finding, Managed, State, compare, is_tolerated, managed};
+use guestcluster_planner::facts::drift::managed;
+use guestcluster_planner::facts::drift::{applied, manifest};
+use guestcluster_planner::features::drift::{compare, is_tolerated};
+use guestcluster_planner::model::drift::{Finding, Managed, State};
+use guestcluster_planner::model::observed::Observed;
 use guestcluster_shell::clock::{Instant, monotonic};
 use kube::api::Patch;
 use serde_json::json;
@@ -95,7 +98,7 @@ impl Reader<'_> {
         if *object == Managed::Kubeconfig {
             return self.kubeconfig_drift(observed).await;
         }
-        let Some(manifest) = object.manifest(self.scope.desired, observed) else {
+        let Some(manifest) = manifest(object, self.scope.desired, observed) else {
             return Ok(State::Matches);
         };
         let (client, calls) = match (object.is_in_guest(), api_client_key(self.scope, observed)) {
@@ -117,7 +120,7 @@ impl Reader<'_> {
         let state = compare(&manifest, live.as_ref());
         // A webhook would undo every repair, and only the API server can tell its work from an edit.
         if let Some(live) = live.filter(|_| state.has_drifted())
-            && let Some(repair) = object.repair(self.scope.desired, observed)
+            && let Some(repair) = applied(object, self.scope.desired, observed).map(|own| own.body)
         {
             let (params, patch) = (calls.apply_params().dry_run(), Patch::Apply(&repair));
             let dry_run = async {

@@ -1,10 +1,12 @@
 //! Publishes events for actions, failures and condition transitions.
 
-use guestcluster_api::{ConditionType, GuestCluster, GuestClusterStatus, Reason};
-use guestcluster_planner::action::{CredentialsAction, Kind, RestoreAction};
-use guestcluster_planner::machines::{Phase, recorded};
-use guestcluster_planner::security::SecurityAction;
-use guestcluster_planner::{Action, Observed};
+use guestcluster_api::conditions::{ConditionType, Reason};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_planner::facts::machines::{Phase, recorded};
+use guestcluster_planner::model::action::{Action, CredentialsAction, Kind, RestoreAction};
+use guestcluster_planner::model::observed::Observed;
+use guestcluster_planner::model::security::SecurityAction;
 use guestcluster_shell::error::{Class, Classify};
 use guestcluster_shell::events::{EventRecord, Events, Severity};
 use k8s_openapi::api::core::v1::ObjectReference;
@@ -250,8 +252,8 @@ fn severity(
 #[cfg(test)]
 mod tests {
     use guestcluster_api::status::MachineStatus;
-    use guestcluster_planner::action::VersionedRef;
-    use guestcluster_planner::observed::{Guest, Probe};
+    use guestcluster_planner::model::action::VersionedRef;
+    use guestcluster_planner::model::observed::{Guest, Probe};
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
     use k8s_openapi::jiff::Timestamp;
     use rstest::rstest;

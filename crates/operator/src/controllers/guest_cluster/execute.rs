@@ -17,7 +17,7 @@ use std::time::Duration;
 use guestcluster_api::{labels, names};
 use guestcluster_pki::ClientProfile;
 use guestcluster_pki::ServiceAccountKeys;
-use guestcluster_planner::action::{Action, CaKind, CredentialsAction, Executor, Outcome};
+use guestcluster_planner::model::action::{Action, CaKind, CredentialsAction, Executor, Outcome};
 use guestcluster_shell::clock::{Instant, monotonic};
 use guestcluster_shell::error::{Classify, Error as CallError};
 use guestcluster_shell::metrics::ActionOutcome;

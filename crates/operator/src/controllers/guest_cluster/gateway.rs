@@ -1,8 +1,8 @@
 //! Observes a guest's TLSRoute.
 
 use guestcluster_foreign::gateway::{RouteStatus, TlsRoute};
-use guestcluster_planner::gateway::Route;
-use guestcluster_planner::render;
+use guestcluster_planner::model::digest::RENDER;
+use guestcluster_planner::model::gateway::Route;
 use kube::ResourceExt;
 
 use super::scope::Scope;
@@ -28,7 +28,7 @@ fn convert_route(live: &TlsRoute) -> Route {
         .find(|c| c.status == "False" && ["Accepted", "ResolvedRefs"].contains(&&*c.type_));
     let mut route = Route::default();
     route.meta = convert::meta(live);
-    route.render = live.annotations().get(render::RENDER).cloned();
+    route.render = live.annotations().get(RENDER).cloned();
     route.is_accepted = conditions().any(|c| c.type_ == "Accepted" && c.status == "True");
     route.refusal = refusal.map(|c| format!("{} {}", c.reason, c.message).trim().to_owned());
     route

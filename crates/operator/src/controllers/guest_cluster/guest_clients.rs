@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use guestcluster_api::labels::managers;
-use guestcluster_planner::Action;
+use guestcluster_planner::model::action::Action;
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::clock::monotonic;
 

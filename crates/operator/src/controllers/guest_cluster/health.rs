@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::labels::Role;
 use guestcluster_api::names::CONTROL_PLANE_POOL;
-use guestcluster_planner::hibernation::is_dormant;
-use guestcluster_planner::observed::{Observed, Pause, Probe};
-use guestcluster_shell::NamespacedName;
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_planner::facts::mode::is_dormant;
+use guestcluster_planner::model::observed::{Observed, Pause, Probe};
 use guestcluster_shell::clock::{Instant, monotonic};
 use guestcluster_shell::metrics::Sink;
+use guestcluster_shell::store::NamespacedName;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::scope::Reconcile;
@@ -198,7 +198,7 @@ fn has_ignored_vm(observed: &Observed, now: Timestamp) -> bool {
 #[cfg(test)]
 mod tests {
     use guestcluster_api::restore::RestoreStatus;
-    use guestcluster_planner::observed::{AlarmKind, Etcd, EtcdAlarm, Guest};
+    use guestcluster_planner::model::observed::{AlarmKind, Etcd, EtcdAlarm, Guest};
     use guestcluster_shell::metrics::Metrics;
 
     use super::*;

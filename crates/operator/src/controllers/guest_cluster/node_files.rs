@@ -6,8 +6,8 @@ use std::time::Duration;
 use guestcluster_api::labels;
 use guestcluster_api::spec::{KeyRef, NodeFile};
 use guestcluster_bootstrap::Options;
-use guestcluster_planner::desired::Pool;
-use guestcluster_planner::{Desired, render};
+use guestcluster_planner::manifests;
+use guestcluster_planner::model::desired::{Desired, Pool};
 use guestcluster_shell::clock::monotonic;
 use tracing::debug;
 
@@ -39,7 +39,7 @@ pub(super) async fn check_user_data(
             match options_with(infra, desired, pool, None, &mut known).await {
                 Ok(Ok(options)) => {
                     state.user_data_errors.remove(&pool.name);
-                    let digest = render::files_digest(pool, &options.files);
+                    let digest = manifests::files_digest(pool, &options.files);
                     state
                         .files_digests
                         .extend(digest.map(|digest| (pool.name.clone(), digest)));
@@ -66,7 +66,10 @@ pub(super) async fn check_user_data(
 }
 
 /// Adds what [`check_user_data`] has found besides its result.
-pub(super) fn add_results(observed: &mut guestcluster_planner::Observed, state: &ClusterState) {
+pub(super) fn add_results(
+    observed: &mut guestcluster_planner::model::observed::Observed,
+    state: &ClusterState,
+) {
     observed.files_digests.clone_from(&state.files_digests);
     observed
         .next_user_data_error
@@ -91,7 +94,7 @@ async fn options_with(
     endpoint_host: Option<&str>,
     known: &mut Contents,
 ) -> Result<Checked<Options>, Error> {
-    let mut options = render::bootstrap_options(desired, pool, endpoint_host);
+    let mut options = manifests::bootstrap_options(desired, pool, endpoint_host);
     let mut files = pool.node.merged().files;
     files.retain(|file| file.content.is_none());
     known.retain(|(file, _)| files.contains(file));
@@ -109,7 +112,9 @@ async fn options_with(
         for file in batch {
             match content_of(known, file) {
                 Some(Ok(content)) => {
-                    options.files.push(render::node_file(file, content.clone()));
+                    options
+                        .files
+                        .push(manifests::node_file(file, content.clone()));
                 }
                 Some(Err(reason)) => return Ok(Err(format!("file {}: {reason}", file.path))),
                 None => {}

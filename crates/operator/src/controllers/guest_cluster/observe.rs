@@ -10,7 +10,7 @@ mod node_images;
 pub(super) mod ownership;
 mod probes;
 
-use guestcluster_planner::observed::Observed;
+use guestcluster_planner::model::observed::Observed;
 use guestcluster_shell::clock::monotonic;
 
 use super::context::Controller;

@@ -1,11 +1,12 @@
 //! Deletes cluster-scoped objects orphaned by force-removing a GuestCluster's finalizer. They
 //! cannot have an owner reference.
 
-use guestcluster_api::{GuestCluster, labels, names};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::{labels, names};
 use guestcluster_foreign::kubevirt::MigrationPolicy;
-use guestcluster_planner::desired::Identity;
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::model::desired::Identity;
 use guestcluster_shell::apply::Target;
+use guestcluster_shell::store::NamespacedName;
 use kube::api::PropagationPolicy;
 use kube::{Api, ResourceExt};
 use tracing::info;

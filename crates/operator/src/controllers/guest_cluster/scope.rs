@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use guestcluster_api::GuestClusterStatus;
-use guestcluster_planner::desired::InForce;
-use guestcluster_planner::{Action, Desired, Observed, Plan};
-use guestcluster_shell::NamespacedName;
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_planner::model::action::{Action, Plan};
+use guestcluster_planner::model::desired::{Desired, InForce};
+use guestcluster_planner::model::observed::Observed;
+use guestcluster_shell::store::NamespacedName;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::error::Error;

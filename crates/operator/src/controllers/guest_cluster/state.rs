@@ -6,15 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use guestcluster_planner::drift::{Managed, State};
-use guestcluster_planner::networks::NetworkAttachmentDefinition;
-use guestcluster_planner::observed::{Certificate, Etcd, GuestPod, Probe};
-use guestcluster_planner::volumes::attachments::Mismatch;
-use guestcluster_shell::NamespacedName;
+use guestcluster_foreign::multus::NetworkAttachmentDefinition;
+use guestcluster_planner::model::drift::{Managed, State};
+use guestcluster_planner::model::observed::{Certificate, Etcd, GuestPod, Probe};
+use guestcluster_planner::model::volumes::attachments::Mismatch;
 use guestcluster_shell::clock::Instant;
 use guestcluster_shell::queue::Queue;
+use guestcluster_shell::store::NamespacedName;
 
-pub use super::etcd::tasks::EtcdTasks;
+use super::etcd::tasks::EtcdTasks;
 use crate::guest::host_monitor::HostMonitor;
 use crate::handoff::addons::AddonSyncs;
 use crate::handoff::bakes::Bakes;
@@ -127,7 +127,7 @@ pub struct Diagnostics {
     /// Identifies that failure when it repeats.
     pub component_failure_key: Option<String>,
     /// The result of the MTU check.
-    pub mtu: Probe<guestcluster_planner::mtu::Measurement>,
+    pub mtu: Probe<guestcluster_planner::model::mtu::Measurement>,
     /// Why the CSI controller's Pod does not run.
     pub csi_failure: Option<String>,
     /// Why the autoscaler's Pod does not run.

@@ -12,18 +12,20 @@ mod reduced;
 use std::borrow::Cow;
 use std::time::Duration;
 
+use guestcluster_api::conditions::ConditionType;
+use guestcluster_api::labels;
 use guestcluster_api::operations::Power;
-use guestcluster_api::{ConditionType, GuestCluster, GuestClusterStatus, labels};
-use guestcluster_planner::action::{Action, RestoreAction};
-use guestcluster_planner::hibernation::is_dormant;
-use guestcluster_shell::NamespacedName;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_planner::facts::mode::is_dormant;
+use guestcluster_planner::model::action::{Action, RestoreAction};
 use guestcluster_shell::apply::{TIMESTAMP_FIELDS, equal_ignoring};
 use guestcluster_shell::clock::{monotonic, now};
 use guestcluster_shell::error::Classify;
 use guestcluster_shell::events::{EventRecord, Events, Severity};
+use guestcluster_shell::store::NamespacedName;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use kube::Client;
-use kube::{Api, ResourceExt};
+use kube::{Api, Client, ResourceExt};
 
 use super::events::{publish_actions, publish_transitions};
 use super::scope::{Execution, Reconcile, Scope};

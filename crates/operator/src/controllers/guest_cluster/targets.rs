@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 
 use guestcluster_api::names;
 use guestcluster_bootstrap::API_SERVER_PORT;
-use guestcluster_planner::action::CaKind;
-use guestcluster_planner::decide::endpoint;
-use guestcluster_planner::observed::Observed;
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::model::action::CaKind;
+use guestcluster_planner::model::address;
+use guestcluster_planner::model::observed::Observed;
+use guestcluster_shell::store::NamespacedName;
 
 use super::scope::{Reconcile, Scope};
 use crate::error::Error;
@@ -66,7 +66,7 @@ pub(super) fn external_client_key(scope: &Scope<'_>, observed: &Observed) -> Opt
     }
     let service = names::endpoint_service(&scope.key.name);
     let cluster_ip = observed.services.get(&service)?.cluster_ip.as_ref()?;
-    let (host, port) = endpoint::published(scope.desired, observed)?;
+    let (host, port) = address::published(scope.desired, observed)?;
     let differs = host != *cluster_ip && !observed.serving.is_empty();
     let target = base_client_key(scope.key, observed, CaKind::Kubernetes).filter(|_| differs)?;
     Some(ClientKey {

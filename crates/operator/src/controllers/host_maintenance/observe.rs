@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use guestcluster_api::{HostMaintenance, labels};
+use guestcluster_api::host_maintenance::HostMaintenance;
+use guestcluster_api::labels;
 use guestcluster_foreign::core::LauncherPod;
-use guestcluster_planner::inventory;
-use guestcluster_planner::maintenance::{
+use guestcluster_planner::facts::inventory;
+use guestcluster_planner::fleet::maintenance::{
     EvictionStatus, HostedMachine, Node, Observed, Request, eviction_status,
 };
-use guestcluster_planner::n_plus_one::Feasibility;
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::model::n_plus_one::Feasibility;
+use guestcluster_shell::store::NamespacedName;
 use kube::ResourceExt;
 
 use super::cordoned_by;

@@ -1,4 +1,4 @@
-use guestcluster_planner::observed::{Meta, Secret, Service, Slice, Vmi};
+use guestcluster_planner::model::observed::{Meta, Secret, Service, Slice, Vmi};
 
 use super::*;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use guestcluster_api::quoted::quote;
-use guestcluster_planner::observed::Guest;
+use guestcluster_planner::model::observed::Guest;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
 use kube::api::{ListParams, LogParams, ObjectMeta};
 use kube::{Api, Client, Resource, ResourceExt};

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use guestcluster_api::labels;
 use guestcluster_api::quoted::quote;
-use guestcluster_planner::observed::{GuestNode, GuestPod};
-use guestcluster_planner::time::after;
+use guestcluster_planner::model::observed::{GuestNode, GuestPod};
+use guestcluster_planner::model::time::after;
 use guestcluster_shell::error::{Class, Classify, Error as CallError};
 use http::Request;
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -112,7 +112,7 @@ impl GuestApi<'_> {
     }
 
     /// Evicts a Pod, returning the reason if denied. A deleted or replaced Pod counts as evicted.
-    pub async fn evict(&self, pod: &GuestPod) -> Result<Option<String>, Error> {
+    pub(crate) async fn evict(&self, pod: &GuestPod) -> Result<Option<String>, Error> {
         self.post_eviction(pod, "").await
     }
 
@@ -140,7 +140,7 @@ impl GuestApi<'_> {
     }
 
     /// Deletes the Node of a removed machine, then its DaemonSet Pods.
-    pub async fn delete_node(&self, name: &str, uid: &str) -> Result<(), Error> {
+    pub(crate) async fn delete_node(&self, name: &str, uid: &str) -> Result<(), Error> {
         let client = self.client().await?;
         let api = Api::<Node>::all(client.clone());
         let params = with_uid(Some(uid.to_owned()));

@@ -7,7 +7,7 @@ mod writes;
 use std::time::Duration;
 
 use guestcluster_api::quoted::quote;
-use guestcluster_planner::observed::Refusal;
+use guestcluster_planner::model::observed::Refusal;
 use guestcluster_shell::clock::monotonic;
 use http::{Method, Request};
 use kube::Client;

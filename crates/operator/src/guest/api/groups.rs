@@ -1,8 +1,8 @@
 //! Reads and withdraws the guest's group bindings. The label finds them without the add-on inventory.
 
 use guestcluster_api::labels::ADDON_NAME;
-use guestcluster_planner::credentials::{Grants, grants_of, remaining_subjects};
-use guestcluster_planner::security::GROUP_BINDINGS;
+use guestcluster_planner::model::access::{Grants, grants_of, remaining_subjects};
+use guestcluster_planner::model::security::GROUP_BINDINGS;
 use guestcluster_shell::apply::Target;
 use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
 use kube::api::{ListParams, PropagationPolicy};

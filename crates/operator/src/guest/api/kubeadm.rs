@@ -1,8 +1,9 @@
 //! Updates a guest's kubeadm-config and add-ons.
 
 use guestcluster_api::labels;
-use guestcluster_planner::decide::parse_version;
-use guestcluster_planner::{Desired, render};
+use guestcluster_planner::model::desired::Desired;
+use guestcluster_planner::model::digest::{self, RENDER};
+use guestcluster_planner::model::version::parse_version;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
 use k8s_openapi::api::core::v1::{ConfigMap, PodTemplateSpec};
 use kube::api::{ObjectMeta, Patch, PatchParams};
@@ -41,16 +42,16 @@ impl GuestApi<'_> {
         let annotation = |key: &str| found.as_ref()?.annotations().get(key).cloned();
         let is_intact = found.as_ref().is_some_and(is_intact);
         Ok((
-            annotation(render::RENDER).filter(|_| is_intact),
+            annotation(RENDER).filter(|_| is_intact),
             annotation(labels::ADDONS),
         ))
     }
 
     /// Writes the ClusterConfiguration that control-plane joins read.
     pub async fn write_configuration(&self, digest: &str, text: &str) -> Result<(), Error> {
-        let mut map = kubeadm_config(render::RENDER, digest);
+        let mut map = kubeadm_config(RENDER, digest);
         map.annotations_mut()
-            .insert(labels::CONTENT.to_owned(), render::digest(text, 16));
+            .insert(labels::CONTENT.to_owned(), digest::digest(text, 16));
         map.data = Some([("ClusterConfiguration".to_owned(), text.to_owned())].into());
         self.apply_configuration(labels::managers::GUEST, map).await
     }
@@ -126,7 +127,7 @@ fn is_intact(map: &ConfigMap) -> bool {
         .as_ref()
         .and_then(|data| data.get("ClusterConfiguration"));
     let written = map.annotations().get(labels::CONTENT);
-    text.is_some_and(|text| written.is_none_or(|digest| *digest == render::digest(text, 16)))
+    text.is_some_and(|text| written.is_none_or(|digest| *digest == digest::digest(text, 16)))
 }
 
 fn kubeadm_config(annotation: &str, value: &str) -> ConfigMap {
@@ -189,7 +190,7 @@ mod tests {
 
     #[test]
     fn detects_edited_configuration() {
-        let mut map = kubeadm_config(labels::CONTENT, &render::digest("ours", 16));
+        let mut map = kubeadm_config(labels::CONTENT, &digest::digest("ours", 16));
         assert!(!is_intact(&map));
         for (text, expected) in [("ours", true), ("edited", false)] {
             map.data = Some([("ClusterConfiguration".to_owned(), text.to_owned())].into());

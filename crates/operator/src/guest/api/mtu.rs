@@ -1,7 +1,8 @@
 //! Reads the result of the MTU check.
 
-use guestcluster_planner::mtu::{CHECK, Measurement};
-use guestcluster_planner::observed::{Observed, Probe};
+use guestcluster_planner::manifests::mtu::CHECK;
+use guestcluster_planner::model::mtu::Measurement;
+use guestcluster_planner::model::observed::{Observed, Probe};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ListParams, LogParams};
 use kube::{Api, ResourceExt};

@@ -1,8 +1,8 @@
 //! Updates the labels, taints and annotations of a guest Node.
 
 use guestcluster_api::labels;
-use guestcluster_planner::action::NodeAnnotation;
-use guestcluster_planner::node_update::NodeUpdate;
+use guestcluster_planner::model::action::NodeAnnotation;
+use guestcluster_planner::model::node_update::NodeUpdate;
 use k8s_openapi::api::core::v1::Node;
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};

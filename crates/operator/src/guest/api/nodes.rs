@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::labels;
-use guestcluster_planner::observed::GuestNode;
+use guestcluster_planner::model::observed::GuestNode;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt};
 

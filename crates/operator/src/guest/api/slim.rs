@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::labels;
-use guestcluster_planner::node_update::format_taint;
-use guestcluster_planner::observed::GuestNode;
+use guestcluster_planner::model::node_update::format_taint;
+use guestcluster_planner::model::observed::GuestNode;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Node, Secret, Taint};
 use k8s_openapi::jiff::Timestamp;

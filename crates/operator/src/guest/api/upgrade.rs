@@ -2,9 +2,9 @@
 //!
 //! For each new minor, compare kubeadm's upgrade phases and add-on manifests with the previous ones.
 
-use guestcluster_planner::Desired;
-use guestcluster_planner::decide::minor_release;
-use guestcluster_planner::observed::PodCounts;
+use guestcluster_planner::model::desired::Desired;
+use guestcluster_planner::model::observed::PodCounts;
+use guestcluster_planner::model::version::minor_release;
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::api::rbac::v1::ClusterRoleBinding;

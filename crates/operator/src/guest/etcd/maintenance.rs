@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use guestcluster_api::labels::managers;
-use guestcluster_planner::observed::{Etcd, EtcdAlarm};
+use guestcluster_planner::model::observed::{Etcd, EtcdAlarm};
 use guestcluster_shell::apply::Writer;
 use serde_json::{Value, json};
 

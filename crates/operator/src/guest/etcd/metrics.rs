@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
-use guestcluster_planner::observed::Etcd;
+use guestcluster_planner::model::observed::Etcd;
 use http::Request;
 
 use super::{EtcdClient, Status};

@@ -5,10 +5,10 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use guestcluster_pki::{CertificateAuthority, OPERATOR_LIFETIME, SubjectAltName, Validity};
-use guestcluster_planner::action::CaKind;
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::model::action::CaKind;
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::clock::now;
+use guestcluster_shell::store::NamespacedName;
 use kube::client::Body;
 use tokio::process::{Child, Command};
 

@@ -1,7 +1,7 @@
 //! Converts a member's status for the planner.
 
 use guestcluster_foreign::etcd::Status;
-use guestcluster_planner::observed::{AlarmKind, EtcdAlarm, EtcdDatabase};
+use guestcluster_planner::model::observed::{AlarmKind, EtcdAlarm, EtcdDatabase};
 
 /// Far more than two alarms for each member.
 const MAX_ALARMS: usize = 64;

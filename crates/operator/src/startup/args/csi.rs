@@ -1,7 +1,7 @@
 //! Command-line arguments for the guests' CSI driver.
 
 use clap::ArgAction;
-use guestcluster_planner::volumes::CsiSettings;
+use guestcluster_planner::model::volumes::CsiSettings;
 
 /// Images and StorageClasses of the CSI driver.
 #[derive(Clone, Debug, clap::Args)]

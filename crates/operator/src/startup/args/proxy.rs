@@ -2,7 +2,7 @@
 //!
 //! They are flags because the standard variables would also apply to the operator's own clients.
 
-use guestcluster_planner::backup::proxy::BackupProxy;
+use guestcluster_planner::model::backup::proxy::BackupProxy;
 use http::Uri;
 
 /// The proxy of backup and restore Pods.

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use guestcluster_api::{GuestCluster, GuestClusterClass};
-use guestcluster_planner::upkeep::{concerns, draining, rollout_progress};
+use guestcluster_api::class::GuestClusterClass;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::fleet::upkeep::{concerns, draining, rollout_progress};
 use guestcluster_shell::clock::now;
 use guestcluster_shell::metrics::Sink;
 use kube::ResourceExt;

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-use guestcluster_api::rollout::GuestState;
-use guestcluster_api::{
-    GuestCluster, GuestClusterBackup, GuestClusterClass, GuestClusterRollout, HostMaintenance,
-};
+use guestcluster_api::backup::GuestClusterBackup;
+use guestcluster_api::class::GuestClusterClass;
+use guestcluster_api::host_maintenance::HostMaintenance;
+use guestcluster_api::rollout::{GuestClusterRollout, GuestState};
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_foreign::cdi::DataVolume;
 use guestcluster_foreign::core::{HostNode, LauncherPod};
-use guestcluster_planner::maintenance;
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::fleet::maintenance;
 use guestcluster_shell::queue::Queue;
-use guestcluster_shell::store::Store;
+use guestcluster_shell::store::{NamespacedName, Store};
 use k8s_openapi::api::core::v1::{Pod, ResourceQuota};
 use kube::{Resource, ResourceExt};
 

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::labels::Role;
 use guestcluster_api::operations::{Activity, Mode};
+use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_placement::Rollout;
 
 use super::Budget;

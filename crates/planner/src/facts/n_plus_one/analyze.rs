@@ -17,7 +17,7 @@ const MAX_REMEDIES: usize = 8;
 const MAX_LISTED_HOSTS: usize = 6;
 
 /// Analyses the failure of each single host. `usage` covers all Pods, including launchers.
-pub(crate) fn analyze(fleet: &Fleet, hosts: &[Host], usage: &Usage) -> Analysis {
+pub fn analyze(fleet: &Fleet, hosts: &[Host], usage: &Usage) -> Analysis {
     let mut analysis = Analysis {
         guests: tenant_cap_violations(fleet),
         ..Analysis::default()

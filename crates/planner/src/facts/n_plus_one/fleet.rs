@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use guestcluster_api::labels::Role;
+use guestcluster_api::names;
 use guestcluster_api::spec::{CapacityPolicy, CapacityScope, Profile};
-use guestcluster_api::{GuestClusterStatus, names};
+use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_capacity::Allocation;
 use guestcluster_placement::Requirements;
 
@@ -14,7 +15,7 @@ use crate::model::desired::{Desired, Pool};
 use crate::model::n_plus_one::{Fleet, FleetMachine};
 
 /// Adds a guest's machines. The lowest `maxPerHost` of its tenant and namespace applies.
-pub(crate) fn add_guest(
+pub fn add_guest(
     fleet: &mut Fleet,
     desired: &Desired,
     status: &GuestClusterStatus,

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::{self, Role};
 use guestcluster_api::spec::Addressing;
 

@@ -1,8 +1,9 @@
 //! Checks that a pool's secondary networks are allowed and can work.
 
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::{ADDRESS_RANGE, ALLOWED_NAMESPACES, Role};
+use guestcluster_api::names;
 use guestcluster_api::spec::{Addressing, SecondaryNetwork, Vip};
-use guestcluster_api::{Reason, names};
 use guestcluster_foreign::multus::NetworkAttachmentDefinition;
 use kube::ResourceExt;
 use serde_json::Value;

@@ -2,7 +2,8 @@
 //!
 //! A guest that already has such a file keeps it, so that it can still be repaired and upgraded.
 
-use guestcluster_api::{GuestClusterStatus, Reason};
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::status::GuestClusterStatus;
 
 use super::PreflightIssue;
 use crate::manifests::bootstrap_options;

@@ -1,6 +1,6 @@
 //! Warns of root disks that keep the size of their image. Such machines work until they fill up.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::spec::VolumeMode;
 use guestcluster_capacity::Quantity;
 

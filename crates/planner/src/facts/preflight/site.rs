@@ -1,7 +1,8 @@
 //! Checks a guest against the behaviour of its site.
 
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::names;
 use guestcluster_api::spec::EndpointType;
-use guestcluster_api::{Reason, names};
 
 use super::PreflightIssue;
 use crate::manifests;

@@ -1,6 +1,6 @@
 use guestcluster_api::restore::RestoreStatus;
-use guestcluster_api::status::{MachineStatus, PoolStatus};
-use guestcluster_api::{GuestCluster, GuestClusterStatus};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::status::{GuestClusterStatus, MachineStatus, PoolStatus};
 use k8s_openapi::jiff::Timestamp;
 use rstest::rstest;
 use serde_json::{from_value, json};

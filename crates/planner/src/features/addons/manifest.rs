@@ -13,7 +13,7 @@ use super::inventory::ObjectId;
 use crate::model::addons::{Addon, Source, Variables};
 
 /// Limit on the objects of all add-ons of a guest.
-pub const MAX_OBJECTS: usize = 1000;
+pub(crate) const MAX_OBJECTS: usize = 1000;
 /// Limit on their size as JSON, and on the text of one source.
 const MAX_BYTES: usize = 8 << 20;
 /// Bounds the memory of one parsed document, with aliases expanded.

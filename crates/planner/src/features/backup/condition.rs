@@ -1,6 +1,6 @@
 //! The BackupHealthy condition.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 
 use crate::facts::verdict::{Facts, Verdict, no, unknown, yes};
 

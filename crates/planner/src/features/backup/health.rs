@@ -1,7 +1,8 @@
 //! Summarizes a guest's backups for its own reconcile.
 
-use guestcluster_api::backup::{BackupPhase, BackupPolicy};
-use guestcluster_api::{ConditionType, GuestCluster, GuestClusterBackup, Reason};
+use guestcluster_api::backup::{BackupPhase, BackupPolicy, GuestClusterBackup};
+use guestcluster_api::conditions::{ConditionType, Reason};
+use guestcluster_api::spec::GuestCluster;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 

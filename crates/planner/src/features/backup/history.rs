@@ -2,8 +2,11 @@
 
 use std::cmp::Reverse;
 
-use guestcluster_api::backup::{BackupPhase, BackupPolicy, GuestClusterBackupStatus, Rehearsal};
-use guestcluster_api::{GuestCluster, GuestClusterBackup, labels};
+use guestcluster_api::backup::{
+    BackupPhase, BackupPolicy, GuestClusterBackup, GuestClusterBackupStatus, Rehearsal,
+};
+use guestcluster_api::labels;
+use guestcluster_api::spec::GuestCluster;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 

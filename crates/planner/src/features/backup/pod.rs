@@ -3,8 +3,8 @@
 //! They run in the guest's namespace without API credentials, so the operator neither holds a
 //! snapshot nor connects to an address that a tenant chose.
 
-use guestcluster_api::backup::{BackupLocation, BackupResult, mounts};
-use guestcluster_api::{GuestClusterBackup, labels};
+use guestcluster_api::backup::{BackupLocation, BackupResult, GuestClusterBackup, mounts};
+use guestcluster_api::labels;
 use kube::{Resource, ResourceExt};
 use serde_json::{Value, json};
 
@@ -19,7 +19,7 @@ const SCRATCH_CLIENT_URL: &str = "http://127.0.0.1:2379";
 const SCRATCH_PEER_URL: &str = "http://127.0.0.1:2380";
 
 /// Returns the flag that passes a location to a subcommand.
-pub fn location_arg(location: &BackupLocation) -> String {
+pub(crate) fn location_arg(location: &BackupLocation) -> String {
     format!("--location={}", json!(location))
 }
 

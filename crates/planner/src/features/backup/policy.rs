@@ -1,7 +1,9 @@
 //! What `spec.backup` asks for: scheduled and pre-upgrade backups, rehearsals and retention.
 
-use guestcluster_api::backup::{BackupPolicy, GuestClusterBackupSpec};
-use guestcluster_api::{ConditionType, GuestCluster, GuestClusterBackup, Reason, labels};
+use guestcluster_api::backup::{BackupPolicy, GuestClusterBackup, GuestClusterBackupSpec};
+use guestcluster_api::conditions::{ConditionType, Reason};
+use guestcluster_api::labels;
+use guestcluster_api::spec::GuestCluster;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 

@@ -1,10 +1,11 @@
 //! Reads the results of backup Pods and records them in status.
 
 use guestcluster_api::backup::{
-    BackupPhase, EarlierFile, GuestClusterBackupStatus, Rehearsal, TAKEN,
+    BackupPhase, EarlierFile, GuestClusterBackup, GuestClusterBackupStatus, Rehearsal, TAKEN,
 };
+use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::quoted::quote;
-use guestcluster_api::{ConditionType, GuestClusterBackup, PodFailure, labels};
+use guestcluster_api::{PodFailure, labels};
 use k8s_openapi::api::core::v1::{ContainerState, Pod, PodStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};

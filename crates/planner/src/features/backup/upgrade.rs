@@ -1,6 +1,6 @@
 //! Holds a Kubernetes upgrade until the old version is backed up.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::operations::Activity;
 
 use crate::facts::{Context, revision, window};

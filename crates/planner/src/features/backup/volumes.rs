@@ -5,8 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::backup::{BackupPhase, GuestClusterBackupStatus, VolumeSnapshots};
-use guestcluster_api::{GuestClusterBackup, labels};
+use guestcluster_api::backup::{
+    BackupPhase, GuestClusterBackup, GuestClusterBackupStatus, VolumeSnapshots,
+};
+use guestcluster_api::labels;
 use serde_json::{Value, json};
 
 use super::history::history_uid;

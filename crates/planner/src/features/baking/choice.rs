@@ -1,7 +1,6 @@
 //! A guest leaves its image only for one that every pool can clone.
 
-use guestcluster_api::GuestClusterStatus;
-use guestcluster_api::status::NodeImageStatus;
+use guestcluster_api::status::{GuestClusterStatus, NodeImageStatus};
 use k8s_openapi::jiff::Timestamp;
 
 use crate::facts::baking::progress;

@@ -1,6 +1,6 @@
 //! Reports whether machines can be made, and which image a rollout waits for.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 
 use crate::facts::images::Images;
 use crate::facts::machines::Phase;

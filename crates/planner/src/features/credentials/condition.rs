@@ -1,9 +1,10 @@
 //! The CredentialsUpToDate condition and `status.credentials`.
 
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::names;
 use guestcluster_api::operations::Mode;
 use guestcluster_api::spec::Credentials;
-use guestcluster_api::status::CredentialsStatus;
-use guestcluster_api::{GuestClusterStatus, Reason, names};
+use guestcluster_api::status::{CredentialsStatus, GuestClusterStatus};
 use k8s_openapi::jiff::SignedDuration;
 
 use super::{groups, revocation};

@@ -1,7 +1,7 @@
 //! Tracks the groups and the identity provider that a guest may still accept.
 
-use guestcluster_api::status::AccessStatus;
-use guestcluster_api::{GuestClusterStatus, names};
+use guestcluster_api::names;
+use guestcluster_api::status::{AccessStatus, GuestClusterStatus};
 
 use crate::manifests::{self, security};
 use crate::model::access::has_provider;

@@ -8,9 +8,11 @@
 //!    Service until that is corrected.
 //! 3. This step grants nothing to the groups of the spec, so it needs no valid or accepted one.
 
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::{ENDPOINT_CLOSED, ENDPOINT_SERVING, Role};
+use guestcluster_api::names;
 use guestcluster_api::operations::Mode;
-use guestcluster_api::{GuestClusterStatus, Reason, names};
+use guestcluster_api::status::GuestClusterStatus;
 use serde_json::json;
 
 use super::groups;

@@ -6,7 +6,7 @@
 //! 3. No machine is created while the Secrets or `cluster-info` disagree.
 //! 4. A generation signs only after the guest's issuer has published it.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::Role;
 use guestcluster_api::operations::Activity;
 use guestcluster_api::spec::RotationStep;

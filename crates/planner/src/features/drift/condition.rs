@@ -1,7 +1,8 @@
 //! The InSync condition.
 
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::spec::EndpointType;
-use guestcluster_api::{Reason, labels, names};
+use guestcluster_api::{labels, names};
 
 use crate::facts::drift::is_enforced;
 use crate::facts::machines::{MachineView, Phase};

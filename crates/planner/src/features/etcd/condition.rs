@@ -1,6 +1,6 @@
 //! The EtcdHealthy condition.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::Role;
 
 use crate::facts::etcd::{alarm, quota_warning};

@@ -5,7 +5,7 @@
 //! 2. The control plane stops after the workers, and gets its hosts before them.
 //! 3. A VM that a user has stopped stays stopped.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::Role;
 use guestcluster_api::operations::Mode;
 use k8s_openapi::jiff::Timestamp;

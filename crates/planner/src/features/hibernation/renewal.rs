@@ -3,9 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::labels::Role;
-use guestcluster_api::status::ControlPlaneStatus;
+use guestcluster_api::status::{ControlPlaneStatus, GuestClusterStatus};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::facts::Context;

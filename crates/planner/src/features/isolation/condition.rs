@@ -1,6 +1,7 @@
 //! The NetworkIsolated condition.
 
-use guestcluster_api::{Reason, names};
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::names;
 
 use crate::facts::verdict::{Facts, Verdict, no, unknown, yes};
 use crate::manifests::network_policy::coverage::{Coverage, coverage};

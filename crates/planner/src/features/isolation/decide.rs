@@ -11,7 +11,8 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     if context.machines.is_empty() && context.preflight_error.is_some() {
         return Flow::Next;
     }
-    let Some(policy) = manifests::network_policy(context.desired, context.observed) else {
+    let Some(policy) = manifests::network_policy::network_policy(context.desired, context.observed)
+    else {
         for (name, policy) in existing {
             plan.delete(
                 Kind::NetworkPolicy,

@@ -1,6 +1,6 @@
 //! Maintains mirrors, their backends and the status of the guest's LoadBalancer Services.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::operations::Activity;
 
 use crate::facts::{Context, backends};

@@ -1,6 +1,6 @@
 //! Shows a restore in the Ready and Reconciling conditions.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::restore::RestorePhase;
 
 use crate::facts::restore::progress;

@@ -17,7 +17,7 @@ mod survivor;
 mod verify;
 mod volumes;
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::Role;
 use guestcluster_api::operations::{Activity, Rule};
 use guestcluster_api::restore::{RestorePhase, RestoreRequest, RestoreStatus};

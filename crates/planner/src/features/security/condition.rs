@@ -1,6 +1,6 @@
 //! The NetworkPoliciesEnforced condition.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::spec::Cni;
 use guestcluster_api::status::AddonPhase;
 

@@ -1,6 +1,7 @@
 //! Keeps the issuer's ConfigMap equal to the trusted keys.
 
-use guestcluster_api::{Reason, labels};
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::labels;
 
 use crate::facts::Context;
 use crate::lifecycle::{Flow, PlanBuilder};

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::names;
 use guestcluster_api::spec::GuestStorageClass;
-use guestcluster_api::{Reason, names};
 
 use crate::facts::verdict::{Facts, Verdict, no, unknown, yes};
 use crate::manifests::csi::snapshots;

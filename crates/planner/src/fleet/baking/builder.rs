@@ -1,6 +1,6 @@
 //! Takes one bake from the import of its base disk to a stopped builder.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::spec::Image;
 use guestcluster_bootstrap::bake;
 use guestcluster_bootstrap::console::{self, Boot};

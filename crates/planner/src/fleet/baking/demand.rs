@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use guestcluster_api::conditions::{ConditionType, Reason};
 use guestcluster_api::operations::{Activity, Signals};
-use guestcluster_api::spec::{Disk, Toleration};
+use guestcluster_api::spec::{Disk, GuestCluster, GuestClusterSpec, Toleration};
 use guestcluster_api::status::NodeImageStatus;
-use guestcluster_api::{ConditionType, GuestCluster, GuestClusterSpec, Reason};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
 

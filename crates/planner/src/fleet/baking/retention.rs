@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::{ConditionType, GuestCluster, Reason};
+use guestcluster_api::conditions::{ConditionType, Reason};
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_capacity::Requests;
 use k8s_openapi::api::core::v1::ResourceQuota;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::{ConditionType, Reason};
+use guestcluster_api::conditions::{ConditionType, Reason};
 
 use crate::facts::verdict::{Facts, Status, Verdict, no, yes};
 

@@ -1,9 +1,9 @@
 //! Lets a guest return from the edit of a restore. Admitting its earlier spec again could fail, for
 //! example above a lowered quota.
 
-use guestcluster_api::GuestCluster;
 use guestcluster_api::class::{AppliedClass, BeforeRestore};
 use guestcluster_api::restore::Edit;
+use guestcluster_api::spec::GuestCluster;
 
 use crate::model::revision::inferred::{reverted, was_in_force};
 

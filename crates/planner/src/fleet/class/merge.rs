@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use guestcluster_api::GuestClusterSpec;
 use guestcluster_api::class::{ClassVersion, GuestClusterClassSpec, UNMERGED_FIELDS};
-use guestcluster_api::spec::{Image, WorkerPool};
+use guestcluster_api::spec::{GuestClusterSpec, Image, WorkerPool};
 use serde_json::{Map, Value, json};
 
 use super::bounds::Bounds;

@@ -1,7 +1,9 @@
 //! Enforces a tenant's quota over its guests of one class.
 
 use guestcluster_api::class::Quota;
-use guestcluster_api::{GuestCluster, GuestClusterSpec, GuestClusterStatus, Reason};
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
+use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_capacity::Quantity;
 
 use super::{Admission, Checked, tenant_of};

@@ -4,11 +4,12 @@
 
 use std::sync::Arc;
 
-use guestcluster_api::backup::{BackupLocation, Destination};
+use guestcluster_api::backup::{BackupLocation, Destination, GuestClusterBackup};
 use guestcluster_api::class::{AppliedClass, GuestClusterClassSpec};
 use guestcluster_api::operations::Mode;
 use guestcluster_api::restore::{RestorePhase, RestoreStatus};
-use guestcluster_api::{GuestCluster, GuestClusterBackup, GuestClusterSpec, GuestClusterStatus};
+use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
+use guestcluster_api::status::GuestClusterStatus;
 use serde_json::json;
 
 use super::merge;

@@ -3,16 +3,19 @@
 //! The only output is its status. A guest that has a wave there moves to the new revision in its
 //! own reconcile, so an operator restart loses nothing.
 
-pub(crate) mod daemon_sets;
+pub mod daemon_sets;
 mod gates;
 mod progress;
-pub(crate) mod refresh;
-pub(crate) mod withdrawal;
+pub mod refresh;
+pub mod withdrawal;
 
+use guestcluster_api::class::GuestClusterClass;
+use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::rollout::{
-    GuestClusterRolloutStatus, GuestProgress, GuestState, RolloutPhase, qualified_name,
+    GuestClusterRollout, GuestClusterRolloutStatus, GuestProgress, GuestState, RolloutPhase,
+    qualified_name,
 };
-use guestcluster_api::{ConditionType, GuestCluster, GuestClusterClass, GuestClusterRollout};
+use guestcluster_api::spec::GuestCluster;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 

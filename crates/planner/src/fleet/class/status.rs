@@ -1,9 +1,11 @@
 //! The status of a class, and of a guest after admission.
 
 use guestcluster_api::class::{
-    AllowedOverride, GuestClusterClassSpec, GuestClusterClassStatus, UNMERGED_FIELDS,
+    AllowedOverride, GuestClusterClass, GuestClusterClassSpec, GuestClusterClassStatus,
+    UNMERGED_FIELDS,
 };
-use guestcluster_api::{ConditionType, GuestCluster, GuestClusterClass, Reason};
+use guestcluster_api::conditions::{ConditionType, Reason};
+use guestcluster_api::spec::GuestCluster;
 use k8s_openapi::jiff::Timestamp;
 
 use super::fields::{Kind, SPEC};

@@ -1,9 +1,11 @@
 //! Checks a change of the effective spec. The API server compares only the tenant's specs.
 
 use guestcluster_api::class::AppliedClass;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::restore::RestorePhase;
+use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
+use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_api::updates::{CORRECTABLE, FIXED_BY_DATA, RECREATE, hint, immutable_values};
-use guestcluster_api::{GuestCluster, GuestClusterSpec, GuestClusterStatus, Reason};
 use kube::ResourceExt;
 
 use super::Checked;

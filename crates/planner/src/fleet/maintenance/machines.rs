@@ -1,7 +1,8 @@
 //! Tracks the eviction progress of each machine on the host.
 
+use guestcluster_api::conditions::{ConditionType, Reason};
 use guestcluster_api::host_maintenance::{MaintenanceMachine, MaintenanceState};
-use guestcluster_api::{ConditionType, GuestClusterStatus, Reason};
+use guestcluster_api::status::GuestClusterStatus;
 
 use crate::facts::machines::recorded;
 use crate::model::disruption::DisruptionReason;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use guestcluster_api::names;
 use guestcluster_api::spec::CapacityPolicy;
-use guestcluster_api::status::MachineStatus;
-use guestcluster_api::{GuestClusterStatus, names};
+use guestcluster_api::status::{GuestClusterStatus, MachineStatus};
 use guestcluster_capacity::{Host, Requests};
 use guestcluster_placement::Requirements;
 use k8s_openapi::jiff::Timestamp;

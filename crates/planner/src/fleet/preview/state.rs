@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 
 use guestcluster_api::labels::Role;
+use guestcluster_api::names;
 use guestcluster_api::spec::Profile;
-use guestcluster_api::status::{MachineStatus, PoolStatus};
-use guestcluster_api::{GuestClusterStatus, names};
+use guestcluster_api::status::{GuestClusterStatus, MachineStatus, PoolStatus};
 use guestcluster_capacity::resource::MEMORY;
 use guestcluster_capacity::{Allocation, Requests};
 use guestcluster_placement::{Needs, Refusal, fit, reasons};

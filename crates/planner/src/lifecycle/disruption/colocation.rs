@@ -1,7 +1,7 @@
 //! Separates control-plane machines that share a host, one at a time. This can happen when a Pod is
 //! bound by hand, bypassing the scheduler.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::Role;
 use guestcluster_api::spec::CoLocation;
 use guestcluster_placement::{Rollout, reasons};

@@ -1,6 +1,7 @@
 //! Drains a guest Node before its machine stops.
 
-use guestcluster_api::{Reason, labels};
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::labels;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::{Wait, load_balancers};

@@ -2,7 +2,8 @@
 //!
 //! The machine is cut off already, so this needs no drain, no quorum and no guest API.
 
-use guestcluster_api::{Reason, labels, names};
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::{labels, names};
 
 use crate::facts::{Context, kept_address};
 use crate::lifecycle::{Flow, PlanBuilder};

@@ -1,7 +1,9 @@
 //! Selects unhealthy and deleted machines for replacement, with backoff and limits.
 
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::Role;
-use guestcluster_api::{GuestClusterStatus, Reason, names};
+use guestcluster_api::names;
+use guestcluster_api::status::GuestClusterStatus;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::{Disruption, disruptable};

@@ -1,6 +1,6 @@
 //! Selects a machine whose restart a user has asked for.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::Role;
 use guestcluster_api::operations::Activity;
 use guestcluster_placement::{Rollout, reasons};

@@ -1,6 +1,6 @@
 //! Takes the selected machine down, step by step.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::Role;
 use k8s_openapi::jiff::SignedDuration;
 

@@ -3,17 +3,16 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::autoscaler::AutoscalingStatus;
+use guestcluster_api::names;
 use guestcluster_api::operations::Mode;
 use guestcluster_api::status::{
-    AddressChange, MachineStatus, NewerSettings, NodeImageStatus, PoolStatus,
+    AddressChange, GuestClusterStatus, MachineStatus, NewerSettings, NodeImageStatus, PoolStatus,
 };
-use guestcluster_api::{GuestClusterStatus, names};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::facts::Context;
 use crate::facts::machines::Phase;
-use crate::facts::newer_settings;
+use crate::facts::{Context, newer_settings};
 use crate::lifecycle::storage::outdated_disks;
 use crate::manifests;
 use crate::model::access::has_provider;

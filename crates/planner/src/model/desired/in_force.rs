@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use guestcluster_api::class::Rejection;
 use guestcluster_api::restore::{Edit, RestorePhase};
+use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
 use guestcluster_api::status::{NodeImageStatus, Specs};
-use guestcluster_api::{GuestCluster, GuestClusterSpec};
 use k8s_openapi::jiff::Timestamp;
 
 use super::pool::Pool;

@@ -5,8 +5,11 @@ use std::sync::Arc;
 
 use guestcluster_api::labels::Role;
 use guestcluster_api::limits::{MAX_KEY, MAX_LABEL_VALUE, MAX_PLACEMENT_TERMS};
-use guestcluster_api::spec::{Device, Image, Machine, NodeConfig, Placement, Taint, WorkerPool};
-use guestcluster_api::{GuestClusterSpec, GuestClusterStatus, names};
+use guestcluster_api::names;
+use guestcluster_api::spec::{
+    Device, GuestClusterSpec, Image, Machine, NodeConfig, Placement, Taint, WorkerPool,
+};
+use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_bootstrap::{Size, node_label, node_taint};
 use guestcluster_capacity::{Launcher, Quantity, Requests, resource};
 use guestcluster_placement::{Requirements, Toleration};

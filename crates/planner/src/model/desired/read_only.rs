@@ -3,7 +3,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use guestcluster_api::GuestCluster;
+use guestcluster_api::spec::GuestCluster;
 
 use crate::model::revision::put_in_force;
 

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use guestcluster_api::labels;
 use guestcluster_api::requests::Request;
-use guestcluster_api::{GuestCluster, labels};
+use guestcluster_api::spec::GuestCluster;
 use kube::ResourceExt;
 
 use super::Desired;

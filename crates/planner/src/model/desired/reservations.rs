@@ -1,7 +1,6 @@
 //! Checks kubelet reservations against the machine's size. The kubelet exits if they exceed it.
 
-use guestcluster_api::GuestClusterSpec;
-use guestcluster_api::spec::{Kubelet, Machine, Topology};
+use guestcluster_api::spec::{GuestClusterSpec, Kubelet, Machine, Topology};
 use guestcluster_bootstrap::{KubeletOptions, Size};
 use guestcluster_capacity::Quantity;
 

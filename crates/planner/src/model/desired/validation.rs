@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use guestcluster_api::labels;
 use guestcluster_api::limits::MAX_WORKERS;
 use guestcluster_api::reserved_args::{API_SERVER, CONTROLLER_MANAGER, ETCD, KUBELET, SCHEDULER};
-use guestcluster_api::spec::{ControlPlane, Endpoint, Kubelet, Machine, NodeConfig, Profile};
-use guestcluster_api::{GuestCluster, GuestClusterSpec, labels};
+use guestcluster_api::spec::{
+    ControlPlane, Endpoint, GuestCluster, GuestClusterSpec, Kubelet, Machine, NodeConfig, Profile,
+};
 use guestcluster_bootstrap::{is_domain, node_label, validate_arg};
 use guestcluster_capacity::Quantity;
 use guestcluster_pki::Certificate;

@@ -1,8 +1,9 @@
 //! Combines the fields of two specs, by the lists of `updates`.
 
-use guestcluster_api::spec::{MaxPerHostPolicy, WorkerPool};
+use guestcluster_api::names;
+use guestcluster_api::spec::{GuestClusterSpec, MaxPerHostPolicy, WorkerPool};
+use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_api::updates::{Effect, WAITS_WITH};
-use guestcluster_api::{GuestClusterSpec, GuestClusterStatus, names};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::restore::Edit;
-use guestcluster_api::spec::Image;
-use guestcluster_api::{GuestCluster, GuestClusterSpec};
+use guestcluster_api::spec::{GuestCluster, GuestClusterSpec, Image};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use guestcluster_api::GuestClusterStatus;
 use guestcluster_api::operations::{Activity, Signals};
+use guestcluster_api::status::GuestClusterStatus;
 
 use crate::model::observed::{Observed, Vmi};
 

@@ -1,6 +1,6 @@
 //! Adds the errors of other components to the summary conditions.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 
 use crate::facts::machines::recorded;
 use crate::facts::verdict::{Facts, Status, Verdict, yes};

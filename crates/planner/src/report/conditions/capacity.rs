@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::spec::CapacityPolicy;
-use guestcluster_api::status::CapacityStatus;
-use guestcluster_api::{GuestClusterStatus, Reason};
+use guestcluster_api::status::{CapacityStatus, GuestClusterStatus};
 
 use crate::facts::spread;
 use crate::facts::verdict::{Facts, Verdict, blocked_by, no, pluralize, unknown, yes};

@@ -1,6 +1,6 @@
 //! Reports how host devices affect migration and scheduling.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_capacity::Quantity;
 
 use crate::facts::machines::MachineView;

@@ -1,6 +1,6 @@
 //! The ControlPlaneAvailable and WorkersAvailable conditions.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::Role;
 use guestcluster_api::spec::Topology;
 use guestcluster_api::status::PoolStatus;

@@ -2,17 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::{self, Role};
+use guestcluster_api::names;
 use guestcluster_api::spec::Profile;
-use guestcluster_api::{Reason, names};
 
 use super::{capacity, devices};
 use crate::facts::machines::MachineView;
 use crate::facts::migration::MIGRATION_TIMEOUT;
-use crate::facts::newer_settings;
 use crate::facts::preflight::{host_refusals, preflight_error, preflight_warning};
 use crate::facts::verdict::{Facts, Verdict, blocked_by, no, pluralize, unknown, yes};
-use crate::facts::{endpoint, priority, quota, spread};
+use crate::facts::{endpoint, newer_settings, priority, quota, spread};
 use crate::features::credentials;
 use crate::manifests;
 use crate::model::action::CaKind;

@@ -1,6 +1,6 @@
 //! The UpToDate and Remediating conditions.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 
 use super::creation_blocker;
 use crate::facts::machines::{MachineView, Phase};

@@ -1,6 +1,7 @@
 //! The NodesHealthy condition: what is wrong with Nodes that may well be Ready.
 
-use guestcluster_api::{Reason, labels};
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::labels;
 
 use crate::facts::machines::MachineView;
 use crate::facts::verdict::{Facts, Verdict, no, unknown, yes};

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use guestcluster_api::{GuestClusterStatus, Reason, labels, names};
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_api::{labels, names};
 use guestcluster_capacity::Host;
 use guestcluster_placement::{Domain, EtcdDisk, SharedDomain, Spread, disk_spread};
 

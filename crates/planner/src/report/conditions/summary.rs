@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::{ConditionType, Reason};
+use guestcluster_api::conditions::{ConditionType, Reason};
 
 use super::lifecycle;
 use crate::facts::verdict::{Facts, Status, Verdict, blocked_by, no, yes};

@@ -3,8 +3,9 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use guestcluster_api::spec::Binding;
-use guestcluster_planner::action::Action;
-use guestcluster_testkit::{Fault, Step, World, cluster};
+use guestcluster_planner::model::action::Action;
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::{Fault, Step, World};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use rstest::rstest;
 

@@ -2,9 +2,10 @@
 
 use guestcluster_api::labels::{BACKEND, Role};
 use guestcluster_api::spec::Topology;
-use guestcluster_planner::Action;
-use guestcluster_planner::maintenance::{EvictionStatus, eviction_status};
-use guestcluster_testkit::{Fault, ReconcileFault, Step, World, cluster};
+use guestcluster_planner::fleet::maintenance::{EvictionStatus, eviction_status};
+use guestcluster_planner::model::action::Action;
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::{Fault, ReconcileFault, Step, World};
 use rstest::rstest;
 
 use super::on_first_host;

@@ -1,8 +1,9 @@
 //! The budget meets other edits, PodDisruptionBudgets and hosts without room.
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
-use guestcluster_planner::observed::Probe;
-use guestcluster_testkit::{Fault, ReconcileFault, Step, World, pairs};
+use guestcluster_planner::model::observed::Probe;
+use guestcluster_testkit::pairs;
+use guestcluster_testkit::world::{Fault, ReconcileFault, Step, World};
 use k8s_openapi::jiff::SignedDuration;
 
 use super::{departures, draining, guest, on_first_host, watch};

@@ -24,7 +24,7 @@ impl Site {
         all.map(|time| time.0.strftime("%R").to_string()).collect()
     }
 
-    fn status(&mut self) -> &mut guestcluster_api::GuestClusterStatus {
+    fn status(&mut self) -> &mut guestcluster_api::status::GuestClusterStatus {
         self.guest.status.as_mut().unwrap()
     }
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::labels::BACKUP_FILE;
-use guestcluster_planner::observed::Disk;
-use guestcluster_planner::volumes::snapshots::Snapshot;
+use guestcluster_planner::model::observed::Disk;
+use guestcluster_planner::model::volumes::snapshots::Snapshot;
 use rstest::rstest;
 
 use super::*;

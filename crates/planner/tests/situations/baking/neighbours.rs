@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use guestcluster_api::{GuestCluster, labels};
-use guestcluster_planner::baking::{Builder, NodeImage, Write, plan};
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::observed::{Disk, Infra};
+use guestcluster_api::labels;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::fleet::baking::{Builder, Write, plan};
+use guestcluster_planner::model::baking::NodeImage;
+use guestcluster_planner::model::desired::Settings;
+use guestcluster_planner::model::observed::{Disk, Infra};
 use k8s_openapi::jiff::Timestamp;
 use rstest::rstest;
 

@@ -1,11 +1,9 @@
 //! Images that exist, but that CDI cannot read.
 
-use guestcluster_planner::Action;
-use guestcluster_planner::action::Kind;
-use guestcluster_planner::observed::{
-    Observed, SelectorKey, SelectorOperator, SelectorRequirement, Volume, VolumeAffinity,
-};
-use guestcluster_testkit::{Step, World};
+use guestcluster_placement::{SelectorKey, SelectorOperator, SelectorRequirement, VolumeAffinity};
+use guestcluster_planner::model::action::{Action, Kind};
+use guestcluster_planner::model::observed::{Observed, Volume};
+use guestcluster_testkit::world::{Step, World};
 use rstest::rstest;
 use serde_json::{Value, json};
 

@@ -1,8 +1,9 @@
 //! A rollout waits for DaemonSets of the infrastructure.
 
 use guestcluster_api::rollout::RolloutPhase::{Soaking, Updating, WaitingForInfrastructure};
-use guestcluster_planner::class::rollout::{DaemonSetProgress, is_stage_due};
-use guestcluster_planner::observed::Probe;
+use guestcluster_planner::fleet::class::rollout::daemon_sets::DaemonSetProgress;
+use guestcluster_planner::fleet::class::rollout::is_stage_due;
+use guestcluster_planner::model::observed::Probe;
 use rstest::rstest;
 use serde_json::{from_value, json};
 

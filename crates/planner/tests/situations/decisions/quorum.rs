@@ -1,6 +1,6 @@
 //! When the control plane can spare a machine.
 
-use guestcluster_planner::observed::Probe;
+use guestcluster_planner::model::observed::Probe;
 use rstest::rstest;
 
 use super::{Edit, Snapshot, control_plane};

@@ -1,11 +1,11 @@
 //! The machines that the plugin's commands name before they ask.
 
-use guestcluster_api::GuestCluster;
 use guestcluster_api::requests::Request;
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::preview::{Change, losses};
-use guestcluster_testkit::{World, cluster};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::fleet::preview::{Change, losses};
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::World;
 use rstest::rstest;
 use serde_json::{Value, from_value, json};
 

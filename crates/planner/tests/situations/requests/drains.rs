@@ -1,12 +1,14 @@
 //! Drains that cannot finish, and what a restart leaves as it was.
 
+use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::requests::Request::{Replace, Restart};
-use guestcluster_api::{ConditionType, GuestClusterSpec};
-use guestcluster_planner::Action;
-use guestcluster_planner::observed::GuestPod;
-use guestcluster_planner::upkeep::{Concern, concerns, draining};
-use guestcluster_testkit::{World, cluster};
+use guestcluster_api::spec::GuestClusterSpec;
+use guestcluster_planner::fleet::upkeep::{Concern, concerns, draining};
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::observed::GuestPod;
+use guestcluster_testkit::build::cluster;
+use guestcluster_testkit::world::World;
 use rstest::rstest;
 
 use super::{assert_says, instances, settled, stopped, until, until_drained};

@@ -4,9 +4,9 @@
 
 use guestcluster_api::restore::RestorePhase::Completed;
 use guestcluster_api::spec::{Rotation, RotationStep};
-use guestcluster_planner::record;
-use guestcluster_testkit::World;
+use guestcluster_planner::lifecycle::record;
 use guestcluster_testkit::pairs::settle;
+use guestcluster_testkit::world::World;
 use rstest::rstest;
 use serde_json::json;
 

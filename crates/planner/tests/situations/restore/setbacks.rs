@@ -3,9 +3,9 @@
 #![cfg(test)]
 
 use guestcluster_api::restore::SnapshotTask;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::restore::server;
-use guestcluster_planner::{Desired, backup};
+use guestcluster_planner::features::backup;
+use guestcluster_planner::features::restore::server;
+use guestcluster_planner::model::desired::{Desired, Settings};
 use rstest::rstest;
 use serde_json::{from_value, json};
 
@@ -206,7 +206,7 @@ fn cancelled_restore_moves_no_endpoint_before_a_certificate_is_read() {
     world.take_backup();
     world.request_restore(None);
     reach(&mut world, Stopping);
-    world.step(guestcluster_testkit::Step::Rename(0));
+    world.step(guestcluster_testkit::world::Step::Rename(0));
     reach(&mut world, RestorePhase::Joining);
     world.cancel_restore();
     reach(&mut world, Cancelled);
@@ -215,7 +215,7 @@ fn cancelled_restore_moves_no_endpoint_before_a_certificate_is_read() {
     // A guest that is taken back during a restore can publish the new host early.
     let kubeconfig = observed.secrets.get_mut("prod-kubeconfig").unwrap();
     kubeconfig.server = Some("api-0.example.com:6443".to_owned());
-    let waits = |observed: &guestcluster_planner::Observed| {
+    let waits = |observed: &guestcluster_planner::model::observed::Observed| {
         let (plan, _) = world.dry_run_with(observed);
         let moves = |action: &Action| matches!(action, Action::MoveEndpoint { .. });
         assert!(!plan.actions.iter().any(moves), "{:#?}", plan.actions);

@@ -155,12 +155,11 @@ fn tracks_unreadable_objects() {
     let name = NamespacedName::of(&unreadable[0].0);
     assert_eq!(name, NamespacedName::new("n", "a"));
     assert_eq!((fixture.names("x").len(), fixture.store.len()), (0, 0));
-    assert_eq!(fixture.store.unreadable_len(), 1);
 
     fixture.apply(config_map("a", "x", 3));
     assert!(fixture.store.unreadable("x").is_empty());
     assert_eq!(fixture.names("x"), ["a"]);
-    assert_eq!(fixture.store.unreadable_len(), 0);
+    assert_eq!(fixture.store.len(), 1);
 }
 
 #[test]

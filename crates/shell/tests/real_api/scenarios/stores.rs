@@ -3,14 +3,13 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use guestcluster_shell::NamespacedName;
 use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::events::{EventRecord, Events, Severity};
 use guestcluster_shell::expectations::Expectations;
 use guestcluster_shell::lease::{
     Candidate, Elector, Leadership, NamedLease, Timing, until_leading,
 };
-use guestcluster_shell::store::Watch;
+use guestcluster_shell::store::{NamespacedName, Watch};
 use k8s_openapi::api::core::v1::{ObjectReference, Pod, Secret, ServiceAccount};
 use k8s_openapi::api::events::v1::Event;
 use kube::api::{Patch, PatchParams, PostParams};

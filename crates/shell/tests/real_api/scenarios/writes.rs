@@ -1,12 +1,12 @@
 //! Apply, create, delete, finalizers, status.
 
 use guestcluster_shell::apply::{Created, Deleted, StatusWrite, Target, Writer};
-use guestcluster_shell::error::Error;
-use guestcluster_shell::{Class, Classify};
+use guestcluster_shell::error::{Class, Classify, Error};
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::PropagationPolicy;
-use kube::runtime::{conditions, wait::await_condition};
+use kube::runtime::conditions;
+use kube::runtime::wait::await_condition;
 use kube::{Api, CustomResource, CustomResourceExt, ResourceExt};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -6,15 +6,15 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
+use guestcluster_api::labels;
 use guestcluster_api::labels::Role;
 use guestcluster_api::operations::{Activity, Signals};
-use guestcluster_api::spec::WorkerPool;
-use guestcluster_api::{GuestCluster, GuestClusterStatus, labels};
-use guestcluster_planner::Desired;
-use guestcluster_planner::action::{Action, Kind, UserData};
-use guestcluster_planner::desired::Pool;
-use guestcluster_planner::machines::recorded;
-use guestcluster_planner::observed::Vmi;
+use guestcluster_api::spec::{GuestCluster, WorkerPool};
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_planner::facts::machines::recorded;
+use guestcluster_planner::model::action::{Action, Kind, UserData};
+use guestcluster_planner::model::desired::{Desired, Pool};
+use guestcluster_planner::model::observed::Vmi;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::super::World;

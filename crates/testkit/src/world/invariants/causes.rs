@@ -6,10 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use guestcluster_api::labels::Role;
+use guestcluster_api::names;
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_api::{GuestCluster, GuestClusterSpec, GuestClusterStatus, names};
-use guestcluster_planner::action::{Action, Kind};
-use guestcluster_planner::machines::recorded;
+use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_planner::facts::machines::recorded;
+use guestcluster_planner::model::action::{Action, Kind};
 use serde_json::json;
 
 use super::super::guest::Stage;

@@ -3,10 +3,10 @@
 use std::hash::{Hash, Hasher};
 
 use guestcluster_api::labels::Role;
-use guestcluster_planner::action::{Action, Kind, VersionedRef};
-use guestcluster_planner::machines::recorded;
-use guestcluster_planner::observed::Observed;
-use guestcluster_planner::{Desired, Plan};
+use guestcluster_planner::facts::machines::recorded;
+use guestcluster_planner::model::action::{Action, Kind, Plan, VersionedRef};
+use guestcluster_planner::model::desired::Desired;
+use guestcluster_planner::model::observed::Observed;
 
 use super::super::World;
 use super::super::guest::Member;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::labels::Role;
-use guestcluster_planner::observed::{Progress, Vmi};
+use guestcluster_planner::model::observed::{Progress, Vmi};
 
 use super::super::World;
 use super::super::kubevirt::role_of;

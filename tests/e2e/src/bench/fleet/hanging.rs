@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use futures::{StreamExt as _, TryStreamExt as _};
-use guestcluster_api::GuestCluster;
+use guestcluster_api::spec::GuestCluster;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
 use kube::runtime::watcher::watch_object;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use futures::stream::{BoxStream, StreamExt as _};
-use guestcluster_api::GuestCluster;
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_envtest::Server;
 use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::{self, Config};

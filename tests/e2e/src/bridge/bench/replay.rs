@@ -3,7 +3,8 @@
 
 use anyhow::{Context as _, Result};
 use futures::{StreamExt as _, TryStreamExt as _};
-use guestcluster_api::{GuestCluster, labels};
+use guestcluster_api::labels;
+use guestcluster_api::spec::GuestCluster;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams, PostParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::runtime::WatchStreamExt as _;

@@ -55,7 +55,7 @@ pub(super) fn canonical(mut object: Value, names: &Names, bootstrap: Option<&[u8
     }
     // A digest of the Service template, whose fields are compared themselves.
     if let Some(Value::Object(labels)) = object.pointer_mut("/metadata/labels") {
-        labels.remove(guestcluster_planner::render::RENDER);
+        labels.remove(guestcluster_planner::model::digest::RENDER);
     }
     if object["kind"] == "Secret" {
         decode_secret(&mut object, bootstrap);

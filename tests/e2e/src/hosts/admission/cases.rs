@@ -1,9 +1,9 @@
 //! VMs that the admission policies must reject or accept.
 
-use guestcluster_api::{GuestCluster, labels};
-use guestcluster_planner::Desired;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::render;
+use guestcluster_api::labels;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::manifests;
+use guestcluster_planner::model::desired::{Desired, Settings};
 use serde_json::{Value, json};
 
 use crate::cluster::merge;
@@ -54,7 +54,7 @@ fn rendered(spec: &Value, pool: &str) -> anyhow::Result<Value> {
         .pool(pool)
         .ok_or_else(|| anyhow::anyhow!("no pool {pool}"))?;
     let machine = format!("t-{}-1", pool.name);
-    let mut body = render::virtual_machine(&desired, pool, &machine, None).body;
+    let mut body = manifests::virtual_machine(&desired, pool, &machine, None).body;
     // The owner does not exist in this test.
     json_patch::merge(
         &mut body,

@@ -2,7 +2,7 @@
 
 use anyhow::Context as _;
 use guestcluster_capacity::{Launcher, Quantity, Requests};
-use guestcluster_planner::render;
+use guestcluster_planner::manifests;
 use serde_json::{Value, json};
 
 use crate::hosts::admission::desired;
@@ -121,7 +121,7 @@ fn worker(name: &str, machine: &Value, spec: &Value) -> anyhow::Result<Shape> {
 fn from_pool(name: &str, pool: &str, spec: &Value) -> anyhow::Result<Shape> {
     let desired = desired(spec)?;
     let pool = desired.pool(pool).context("no such pool")?;
-    let machine = render::virtual_machine(&desired, pool, name, None).body;
+    let machine = manifests::virtual_machine(&desired, pool, name, None).body;
     Ok(Shape {
         name: name.to_owned(),
         document: pending_vmi(name, &machine["spec"]["template"]["spec"]),

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use guestcluster_infra::servers::browser::Browser;
-use guestcluster_planner::inventory::State;
+use guestcluster_planner::facts::inventory::State;
 
 use super::{Site, html};
 

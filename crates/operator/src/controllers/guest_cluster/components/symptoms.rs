@@ -1,8 +1,7 @@
 //! Lists what the guest's components have not done yet.
 
 use guestcluster_api::names;
-use guestcluster_planner::Observed;
-use guestcluster_planner::observed::Components;
+use guestcluster_planner::model::observed::{Components, Observed};
 
 use crate::guest::addresses::is_control_plane;
 use crate::guest::api::dry_run::Symptom;
@@ -43,7 +42,7 @@ pub(super) fn find(observed: &Observed, components: &Components, is_settled: boo
 
 #[cfg(test)]
 mod tests {
-    use guestcluster_planner::observed::{Guest, Probe};
+    use guestcluster_planner::model::observed::{Guest, Probe};
 
     use super::*;
 

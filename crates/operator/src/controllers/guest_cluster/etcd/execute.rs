@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use guestcluster_planner::Observed;
-use guestcluster_planner::action::EtcdOperation;
+use guestcluster_planner::model::action::EtcdOperation;
+use guestcluster_planner::model::observed::Observed;
 use guestcluster_shell::clock::now;
 use guestcluster_shell::events::{EventRecord, Events, Severity};
 use tracing::debug;

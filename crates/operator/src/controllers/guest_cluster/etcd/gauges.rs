@@ -1,6 +1,6 @@
 //! Gauges for the alarms and database sizes of each guest's etcd. Only the leader probes guests.
 
-use guestcluster_planner::observed::AlarmKind;
+use guestcluster_planner::model::observed::AlarmKind;
 use guestcluster_shell::metrics::Metrics;
 
 use crate::controllers::guest_cluster::state::ClusterStates;
@@ -33,11 +33,11 @@ pub(crate) fn register(metrics: &Metrics, states: ClusterStates) {
 
 #[cfg(test)]
 mod tests {
-    use guestcluster_planner::observed::{Etcd, EtcdAlarm, EtcdMember, Probe};
-    use guestcluster_shell::NamespacedName;
+    use guestcluster_planner::model::observed::{Etcd, EtcdAlarm, EtcdMember, Probe};
+    use guestcluster_shell::store::NamespacedName;
 
     use super::*;
-    use guestcluster_planner::observed::EtcdDatabase;
+    use guestcluster_planner::model::observed::EtcdDatabase;
 
     #[test]
     fn exports_etcd_state_during_reconciles_until_deletion() {

@@ -1,8 +1,8 @@
 //! Tracks the etcd compaction or defragmentation that runs in the background.
 
 use futures::FutureExt;
-use guestcluster_planner::action::EtcdOperation;
-use guestcluster_planner::observed::EtcdMaintenance;
+use guestcluster_planner::model::action::EtcdOperation;
+use guestcluster_planner::model::observed::EtcdMaintenance;
 use k8s_openapi::jiff::Timestamp;
 use tokio::task::JoinHandle;
 

@@ -5,9 +5,9 @@ use guestcluster_pki::{
     ADMIN_LIFETIME, CA_LIFETIME, CLUSTER_SECRET_TYPE, CaKind as Signer, CertificateAuthority,
     ClientProfile, EncryptionKey, Kubeconfig, SecretData, ServiceAccountKeys, Validity,
 };
-use guestcluster_planner::action::{CaKind, VersionedRef};
-use guestcluster_planner::credentials::Keys;
-use guestcluster_planner::decide::endpoint::server;
+use guestcluster_planner::facts::endpoint::server;
+use guestcluster_planner::model::action::{CaKind, VersionedRef};
+use guestcluster_planner::model::keys::Keys;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::api::rbac::v1::{PolicyRule, Role};
 use k8s_openapi::jiff::SignedDuration;

@@ -3,9 +3,8 @@
 use guestcluster_api::labels;
 use guestcluster_foreign::core::LauncherPod;
 use guestcluster_foreign::kubevirt::VirtualMachineInstance;
-use guestcluster_planner::action::VersionedRef;
-use guestcluster_planner::observed::GuestPod;
-use guestcluster_planner::observed::Launcher;
+use guestcluster_planner::model::action::VersionedRef;
+use guestcluster_planner::model::observed::{GuestPod, Launcher};
 use guestcluster_shell::clock::monotonic;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
@@ -131,7 +130,7 @@ fn can_name_machine(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use guestcluster_planner::observed::Meta;
+    use guestcluster_planner::model::observed::Meta;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! Executes the life cycle's actions on a guest's API server.
 
-use guestcluster_planner::Action;
+use guestcluster_planner::model::action::Action;
 
 use super::machine_config::configuration;
 use crate::controllers::guest_cluster::scope::Reconcile;

@@ -9,10 +9,10 @@ use guestcluster_bootstrap::{
     Binding, ClusterConfig, Components, Endpoint, MachineConfig, Role as BootRole, Taint,
     cluster_configuration,
 };
-use guestcluster_planner::action::{FirstBoot, UserData};
-use guestcluster_planner::decide::endpoint::requested;
-use guestcluster_planner::desired::Pool;
-use guestcluster_planner::{Desired, render};
+use guestcluster_planner::manifests;
+use guestcluster_planner::model::action::{FirstBoot, UserData};
+use guestcluster_planner::model::address::requested;
+use guestcluster_planner::model::desired::{Desired, Pool};
 use k8s_openapi::jiff::SignedDuration;
 
 use crate::controllers::guest_cluster::scope::Reconcile;
@@ -123,7 +123,7 @@ pub(super) fn configuration(
     let cluster = cluster_config(desired, endpoint).map_err(render_error)?;
     let components = components(desired, names);
     let pool = desired.pool(names::CONTROL_PLANE_POOL);
-    let options = pool.map(|pool| render::bootstrap_options(desired, pool, None));
+    let options = pool.map(|pool| manifests::bootstrap_options(desired, pool, None));
     let json = cluster_configuration(&cluster, &components, &options.unwrap_or_default());
     to_yaml(&json.map_err(render_error)?).map_err(Error::Malformed)
 }
@@ -194,7 +194,7 @@ fn components(desired: &Desired, cert_sans: &[String]) -> Components {
 #[cfg(test)]
 mod tests {
     use guestcluster_bootstrap::Size;
-    use guestcluster_planner::desired::Settings;
+    use guestcluster_planner::model::desired::Settings;
     use serde_json::{Value, json};
 
     use super::*;
@@ -231,7 +231,7 @@ mod tests {
 
     #[test]
     fn kubeadm_config_is_yaml_that_keeps_strings() {
-        let mut cluster = guestcluster_testkit::cluster("prod").build();
+        let mut cluster = guestcluster_testkit::build::cluster("prod").build();
         let values = ["on", "y", "true", "0123", "1_000", "1e3", "0x1F", "null"];
         let flags = (0..)
             .zip(values)
@@ -244,7 +244,7 @@ mod tests {
             .extend(flags);
         let desired = Desired::parse(
             &cluster,
-            &guestcluster_planner::desired::Settings::default(),
+            &guestcluster_planner::model::desired::Settings::default(),
         )
         .unwrap();
         let text = configuration(&desired, &("192.0.2.1".to_owned(), 6443), &[]).unwrap();

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::{GuestCluster, names};
-use guestcluster_planner::action::VersionedRef;
-use guestcluster_planner::render;
+use guestcluster_api::names;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::manifests;
+use guestcluster_planner::model::action::VersionedRef;
 use k8s_openapi::api::rbac::v1::Role;
 use kube::core::{ObjectMeta, PartialObjectMeta};
 use serde_json::{Value, json};
@@ -23,7 +24,7 @@ pub(super) async fn set_owner(objects: Objects<'_>, object: &VersionedRef) -> Re
     if live.is_none_or(|live| live.metadata.uid.as_deref() != Some(identity.owner_uid())) {
         return Err(Error::Gone("the GuestCluster was deleted".to_owned()));
     }
-    let owner = render::owner(identity);
+    let owner = manifests::owner(identity);
     // The kubeconfig's Role goes first, because only the Secret triggers a retry.
     if object.name == names::secrets::kubeconfig(&identity.name) {
         let roles = objects.api::<PartialObjectMeta<Role>>();

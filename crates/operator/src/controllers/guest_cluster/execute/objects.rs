@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::GuestCluster;
 use guestcluster_api::autoscaler::{Machine, MachineSet};
 use guestcluster_api::labels;
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_foreign::cdi::DataVolume;
 use guestcluster_foreign::core::SlimService;
 use guestcluster_foreign::gateway::TlsRoute;
@@ -12,7 +12,7 @@ use guestcluster_foreign::kubevirt::{
     MigrationPolicy, VirtualMachine, VirtualMachineInstance, VirtualMachineInstanceMigration,
 };
 use guestcluster_foreign::snapshot::VolumeSnapshot;
-use guestcluster_planner::action::{Kind, Object, VersionedRef};
+use guestcluster_planner::model::action::{Kind, Object, VersionedRef};
 use guestcluster_shell::apply::{self, Created, Deleted, Target};
 use guestcluster_shell::clock::monotonic;
 use guestcluster_shell::error::Error as CallError;

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use guestcluster_planner::{Action, Observed};
+use guestcluster_planner::model::action::Action;
+use guestcluster_planner::model::observed::Observed;
 use guestcluster_shell::clock::Instant;
 
 use crate::controllers::guest_cluster::context::Controller;
@@ -55,8 +56,8 @@ fn defer(
 
 #[cfg(test)]
 mod tests {
-    use guestcluster_planner::drift::{Finding, Managed};
-    use guestcluster_planner::observed::{Guest, Probe};
+    use guestcluster_planner::model::drift::{Finding, Managed};
+    use guestcluster_planner::model::observed::{Guest, Probe};
     use guestcluster_shell::clock::{monotonic, now};
 
     use super::*;

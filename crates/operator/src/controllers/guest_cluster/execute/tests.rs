@@ -10,18 +10,18 @@ mod slow_infra;
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 
-use guestcluster_api::GuestCluster;
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_api::status::GuestClusterStatus;
-use guestcluster_planner::action::{Kind, Object, VersionedRef};
-use guestcluster_planner::desired::{InForce, Settings};
-use guestcluster_planner::volumes::attachments::Mismatch;
-use guestcluster_planner::{Desired, Observed, Plan};
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::model::action::{Kind, Object, Plan, VersionedRef};
+use guestcluster_planner::model::desired::{Desired, InForce, Settings};
+use guestcluster_planner::model::observed::Observed;
+use guestcluster_planner::model::volumes::attachments::Mismatch;
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::events::Events;
 use guestcluster_shell::lease::Leadership;
 use guestcluster_shell::metrics::ReconcileMetrics;
 use guestcluster_shell::queue::Requeue;
+use guestcluster_shell::store::NamespacedName;
 use http::{Method, Request, Response, StatusCode};
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
@@ -376,7 +376,7 @@ async fn rejected_write_is_remembered_and_backs_off() {
         _ => failure(StatusCode::NOT_FOUND, "NotFound"),
     });
     let desired = Desired::parse(&cluster(), &Settings::default()).unwrap();
-    let image = Action::Create(guestcluster_planner::render::golden(&desired));
+    let image = Action::Create(guestcluster_planner::manifests::golden(&desired));
     let actions = vec![image.clone(), image, delete()];
     let (_, mut state, outcome) = execute(&context(&client, Leader::Alone), actions).await;
     assert!(outcome.is_err());

@@ -9,11 +9,11 @@ use guestcluster_bootstrap::{
     sending_database,
 };
 use guestcluster_pki::{BootstrapToken, ClusterPki};
-use guestcluster_planner::action::{CaKind, FirstBoot, UserData, VersionedRef};
-use guestcluster_planner::credentials::Keys;
-use guestcluster_planner::decide::endpoint::server;
-use guestcluster_planner::decide::is_minor_upgrade;
-use guestcluster_planner::render::files_digest;
+use guestcluster_planner::facts::endpoint::server;
+use guestcluster_planner::manifests::files_digest;
+use guestcluster_planner::model::action::{CaKind, FirstBoot, UserData, VersionedRef};
+use guestcluster_planner::model::keys::Keys;
+use guestcluster_planner::model::version::is_minor_upgrade;
 use guestcluster_shell::error::{Class, Classify};
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::PartialObjectMeta;

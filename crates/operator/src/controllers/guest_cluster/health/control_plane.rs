@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use guestcluster_planner::observed::{AlarmKind, Observed};
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::model::observed::{AlarmKind, Observed};
 use guestcluster_shell::metrics::Sink;
+use guestcluster_shell::store::NamespacedName;
 
 #[derive(Debug, Default)]
 pub(super) struct ControlPlane {
@@ -50,7 +50,7 @@ fn has_leader(observed: &Observed, machine: &str) -> Option<bool> {
 
 #[cfg(test)]
 mod tests {
-    use guestcluster_planner::observed::{Etcd, EtcdMember, Probe};
+    use guestcluster_planner::model::observed::{Etcd, EtcdMember, Probe};
 
     use super::*;
 

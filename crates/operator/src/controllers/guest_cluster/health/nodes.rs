@@ -1,12 +1,12 @@
 //! Describes the infrastructure under each NotReady guest Node, for the GuestNodeNotReady alert.
 
-use guestcluster_api::GuestClusterStatus;
+use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_foreign::core::HostNode;
 use guestcluster_foreign::kubevirt::MigrationState;
-use guestcluster_planner::machines::{Phase, recorded};
-use guestcluster_planner::observed::Observed;
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::facts::machines::{Phase, recorded};
+use guestcluster_planner::model::observed::Observed;
 use guestcluster_shell::metrics::Sink;
+use guestcluster_shell::store::NamespacedName;
 
 use crate::cache::stores::Stores;
 
@@ -37,7 +37,7 @@ pub(super) fn not_ready<'a>(
     status: &'a GuestClusterStatus,
 ) -> impl Iterator<Item = &'a str> {
     let in_service = [Phase::Ready, Phase::Unhealthy].map(Phase::as_str);
-    let is_dormant = guestcluster_planner::hibernation::is_dormant(status);
+    let is_dormant = guestcluster_planner::facts::mode::is_dormant(status);
     recorded(status)
         .filter(move |_| !is_dormant)
         .filter_map(move |machine| {
@@ -150,7 +150,7 @@ fn describe_migration(state: &MigrationState) -> String {
 
 #[cfg(test)]
 mod tests {
-    use guestcluster_planner::observed::{Guest, Probe, Volume};
+    use guestcluster_planner::model::observed::{Guest, Probe, Volume};
     use serde_json::{from_value, json};
 
     use super::*;

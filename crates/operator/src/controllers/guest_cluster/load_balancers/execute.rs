@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use guestcluster_api::labels;
 use guestcluster_foreign::core::LauncherPod;
-use guestcluster_planner::action::LoadBalancerAction;
-use guestcluster_planner::observed::Launcher;
+use guestcluster_planner::model::action::LoadBalancerAction;
+use guestcluster_planner::model::observed::Launcher;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 

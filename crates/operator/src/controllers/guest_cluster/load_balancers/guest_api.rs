@@ -8,10 +8,12 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use futures::StreamExt;
-use guestcluster_api::{Reason, labels};
-use guestcluster_planner::load_balancers::{
-    CONDITION, GuestService, Limits, ServiceRef, ServiceStatus,
+use guestcluster_api::conditions::Reason;
+use guestcluster_api::labels;
+use guestcluster_planner::model::load_balancers::guest_service::{
+    CONDITION, GuestService, ServiceRef, ServiceStatus,
 };
+use guestcluster_planner::model::load_balancers::limits::Limits;
 use guestcluster_shell::apply::Object;
 use guestcluster_shell::events::{EventRecord, Events, Severity};
 use k8s_openapi::api::core::v1::Service;

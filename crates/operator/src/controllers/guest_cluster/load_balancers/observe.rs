@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use guestcluster_planner::Observed;
-use guestcluster_planner::load_balancers::{Limits, backends};
-use guestcluster_planner::observed::Probe;
-use guestcluster_planner::probes::needs_services;
+use guestcluster_planner::facts::backends;
+use guestcluster_planner::facts::probes::needs_services;
+use guestcluster_planner::model::load_balancers::limits::Limits;
+use guestcluster_planner::model::observed::{Observed, Probe};
 use guestcluster_shell::clock::monotonic;
 use tokio::task::JoinSet;
 use tokio::time::sleep;

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use guestcluster_planner::load_balancers::{GuestService, ServiceRef, ServiceStatus};
-use guestcluster_planner::observed::{Probe, Vmi};
+use guestcluster_planner::model::load_balancers::guest_service::{
+    GuestService, ServiceRef, ServiceStatus,
+};
+use guestcluster_planner::model::observed::{Probe, Vmi};
 use guestcluster_shell::clock::Instant;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -135,7 +137,7 @@ async fn open_ports(vmi: &Vmi, ports: &[u16]) -> Vec<u16> {
 
 #[cfg(test)]
 mod tests {
-    use guestcluster_planner::observed::Launcher;
+    use guestcluster_planner::model::observed::Launcher;
     use guestcluster_shell::clock::monotonic;
     use tokio::net::TcpSocket;
 

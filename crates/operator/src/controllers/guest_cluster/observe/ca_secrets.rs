@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use guestcluster_pki::{CertificateAuthority, EncryptionKey, SecretData, ServiceAccountKeys};
-use guestcluster_planner::Observed;
-use guestcluster_planner::action::CaKind;
+use guestcluster_planner::model::action::CaKind;
+use guestcluster_planner::model::observed::Observed;
 use k8s_openapi::jiff::Timestamp;
 use tracing::debug;
 

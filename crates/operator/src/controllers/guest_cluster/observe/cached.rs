@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use guestcluster_api::{GuestCluster, labels};
+use guestcluster_api::labels;
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_foreign::core::{ClaimRef, SlimVolume};
-use guestcluster_planner::desired::{InForce, Settings};
-use guestcluster_planner::observed::{Disk, Meta, Observed, Volume};
-use guestcluster_planner::{Desired, render};
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::manifests;
+use guestcluster_planner::model::desired::{Desired, InForce, Settings};
+use guestcluster_planner::model::observed::{Disk, Meta, Observed, Volume};
+use guestcluster_shell::store::NamespacedName;
 use kube::ResourceExt;
 
 use super::infra;
@@ -16,8 +17,7 @@ use crate::cache::stores::{Stores, cluster_of, of_cluster, policies_of};
 use crate::cache::volume::node_affinity;
 use crate::cache::{convert, machines};
 use crate::controllers::guest_cluster::scope::Scope;
-use crate::controllers::guest_cluster::volumes;
-use crate::controllers::guest_cluster::{autoscaler, gateway};
+use crate::controllers::guest_cluster::{autoscaler, gateway, volumes};
 
 /// Adds the infrastructure to [`from_stores`].
 pub(crate) fn without_probes(
@@ -43,7 +43,7 @@ pub(crate) fn without_probes(
 pub(crate) fn from_stores(stores: &Stores, scope: &Scope<'_>) -> Observed {
     let (key, uid) = (scope.key, &*scope.desired.identity.uid);
     let mut disks = convert::by_name(&of_cluster(&stores.disks, key, uid), convert::disk);
-    for name in render::golden_names(scope.desired) {
+    for name in manifests::golden_names(scope.desired) {
         let image = golden_image(stores, &NamespacedName::new(&key.namespace, &name));
         disks.extend(image.map(|image| (name, image)));
     }
@@ -126,7 +126,7 @@ fn persistent_volumes(
             desired
                 .pools
                 .iter()
-                .map(|pool| render::golden_name_for(desired, pool))
+                .map(|pool| manifests::golden_name_for(desired, pool))
         });
     let sources: Vec<_> = of_pools
         .chain(baked.map(|image| image.name.clone()))
@@ -151,13 +151,13 @@ fn persistent_volumes(
 
 /// Returns whether another live cluster in the namespace uses the same golden image.
 fn image_shared(stores: &Stores, scope: &Scope<'_>) -> bool {
-    let golden = render::golden_names(scope.desired);
+    let golden = manifests::golden_names(scope.desired);
     let neighbours = stores.clusters.in_namespace(&scope.key.namespace);
     neighbours.iter().any(|other| {
         other.metadata.uid != scope.cluster.metadata.uid
             && other.metadata.deletion_timestamp.is_none()
             && Desired::parse(other, &Settings::default())
-                .is_ok_and(|other| !render::golden_names(&other).is_disjoint(&golden))
+                .is_ok_and(|other| !manifests::golden_names(&other).is_disjoint(&golden))
     })
 }
 
@@ -167,7 +167,7 @@ fn stale_images(stores: &Stores, scope: &Scope<'_>) -> BTreeMap<String, Meta> {
     let images = stores
         .disks
         .with_label(namespace, labels::DISK, Some(labels::DISK_GOLDEN));
-    let own = render::golden_names(scope.desired);
+    let own = manifests::golden_names(scope.desired);
     if images.iter().all(|image| own.contains(&image.name_any())) {
         return BTreeMap::new();
     }
@@ -175,7 +175,7 @@ fn stale_images(stores: &Stores, scope: &Scope<'_>) -> BTreeMap<String, Meta> {
     for cluster in stores.clusters.in_namespace(namespace) {
         match Desired::parse(&cluster, &Settings::default()) {
             Ok(desired) => {
-                let used = render::golden_names(&desired);
+                let used = manifests::golden_names(&desired);
                 stale.retain(|name, _| !used.contains(name));
             }
             // An invalid spec may reference any image.

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use guestcluster_pki::SubjectAltName;
-use guestcluster_planner::Observed;
-use guestcluster_planner::decide::endpoint::canonical;
-use guestcluster_planner::observed::Certificate;
+use guestcluster_planner::model::address::canonical;
+use guestcluster_planner::model::observed::{Certificate, Observed};
 use guestcluster_shell::clock::{Instant, monotonic};
 use k8s_openapi::jiff::Timestamp;
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use guestcluster_api::names;
 use guestcluster_bootstrap::console;
-use guestcluster_planner::machines::POST_COMMANDS_PERIOD;
-use guestcluster_planner::observed::Vmi;
-use guestcluster_planner::{Desired, Observed};
+use guestcluster_planner::facts::machines::POST_COMMANDS_PERIOD;
+use guestcluster_planner::model::desired::Desired;
+use guestcluster_planner::model::observed::{Observed, Vmi};
 use guestcluster_shell::clock::{Instant, monotonic, now};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
@@ -143,8 +143,8 @@ fn is_booting(observed: &Observed, machine: &str, vmi: &Vmi) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use guestcluster_planner::desired::Settings;
-    use guestcluster_planner::observed::Secret;
+    use guestcluster_planner::model::desired::Settings;
+    use guestcluster_planner::model::observed::Secret;
     use guestcluster_shell::apply::Writer;
     use kube::Api;
     use serde_json::json;

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use guestcluster_api::spec::Cni;
-use guestcluster_planner::Observed;
-use guestcluster_planner::observed::{Meta, Pause, Probe, Progress, Vmi};
+use guestcluster_planner::model::observed::{Meta, Observed, Pause, Probe, Progress, Vmi};
 use guestcluster_shell::clock::monotonic;
 use k8s_openapi::api::core::v1::Event;
 use tracing::debug;
@@ -173,7 +172,7 @@ fn warnings(observed: &Observed, events: &[Event]) -> BTreeMap<String, String> {
 
 #[cfg(test)]
 mod tests {
-    use guestcluster_planner::observed::Launcher;
+    use guestcluster_planner::model::observed::Launcher;
     use rstest::rstest;
     use serde_json::json;
 

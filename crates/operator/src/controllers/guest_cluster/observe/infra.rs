@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::labels;
 use guestcluster_capacity::Usage;
-use guestcluster_planner::cidr::Cidr;
-use guestcluster_planner::desired::Settings;
-use guestcluster_planner::maintenance;
-use guestcluster_planner::observed::Infra;
-use guestcluster_planner::pod_ids::PodIds;
-use guestcluster_planner::volumes::EXPANSION_GATE;
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::fleet::maintenance;
+use guestcluster_planner::model::cidr::Cidr;
+use guestcluster_planner::model::desired::Settings;
+use guestcluster_planner::model::observed::Infra;
+use guestcluster_planner::model::pod_ids::PodIds;
+use guestcluster_planner::model::volumes::EXPANSION_GATE;
+use guestcluster_shell::store::NamespacedName;
 use kube::ResourceExt;
 
 use crate::cache::capacity::allocations;
@@ -43,7 +43,7 @@ pub(super) fn without_hosts(
         let namespace = stores.namespaces.get(&NamespacedName::new("", namespace));
         namespace.is_some_and(|namespace| infra_api::has_label(namespace.as_ref(), label))
     };
-    let is_shared = |desired: &guestcluster_planner::Desired| {
+    let is_shared = |desired: &guestcluster_planner::model::desired::Desired| {
         let mut namespaces = desired.shared_image_namespaces().into_iter();
         namespaces.all(|name| has_label(name, labels::SHARED_IMAGES))
     };

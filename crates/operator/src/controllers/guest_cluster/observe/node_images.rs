@@ -1,7 +1,7 @@
 //! Finds the baked node images of a guest.
 
-use guestcluster_api::GuestCluster;
-use guestcluster_planner::baking::{BakeSettings, NodeImages};
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::model::baking::{BakeSettings, NodeImages};
 use kube::ResourceExt;
 
 use crate::cache::node_images::image;

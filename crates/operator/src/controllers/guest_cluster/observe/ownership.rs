@@ -1,10 +1,10 @@
 //! Reads from the CA Secrets whether a guest has been orphaned.
 
 use guestcluster_api::labels;
-use guestcluster_planner::action::CaKind;
-use guestcluster_planner::observed::{Observed, Predecessor, Probe};
-use guestcluster_planner::record;
-use guestcluster_shell::NamespacedName;
+use guestcluster_planner::lifecycle::record;
+use guestcluster_planner::model::action::CaKind;
+use guestcluster_planner::model::observed::{Observed, Predecessor, Probe};
+use guestcluster_shell::store::NamespacedName;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use kube::core::PartialObjectMeta;

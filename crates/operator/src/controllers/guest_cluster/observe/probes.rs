@@ -4,9 +4,9 @@ mod requests;
 
 use std::time::Duration;
 
-use guestcluster_planner::hibernation::has_stopped_vm;
-use guestcluster_planner::observed::{Etcd, Observed, Probe};
-use guestcluster_planner::restore::is_switching;
+use guestcluster_planner::facts::mode::has_stopped_vm;
+use guestcluster_planner::model::observed::{Etcd, Observed, Probe};
+use guestcluster_planner::model::restore::is_switching;
 use guestcluster_shell::clock::{Instant, monotonic, now};
 use tokio::time::timeout;
 

@@ -12,8 +12,8 @@ use guestcluster_foreign::kubevirt::VirtualMachine;
 use guestcluster_pki::{
     SecretData, SubjectAltName, TLS_CERTIFICATE_KEY, TLS_PRIVATE_KEY_KEY, Validity,
 };
-use guestcluster_planner::action::{CaKind, RestoreAction};
-use guestcluster_planner::restore::server;
+use guestcluster_planner::features::restore::server;
+use guestcluster_planner::model::action::{CaKind, RestoreAction};
 use guestcluster_shell::apply::Target;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::PropagationPolicy;

@@ -2,9 +2,9 @@
 
 use guestcluster_api::names;
 use guestcluster_api::restore::RestoreStatus;
-use guestcluster_planner::backup;
-use guestcluster_planner::observed::{Observed, Probe};
-use guestcluster_planner::restore::server::SnapshotServer;
+use guestcluster_planner::features::backup;
+use guestcluster_planner::model::observed::{Observed, Probe};
+use guestcluster_planner::model::restore::SnapshotServer;
 use k8s_openapi::api::core::v1::Pod;
 
 use crate::backup_pods::storage::check_storage;

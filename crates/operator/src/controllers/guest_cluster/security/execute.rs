@@ -1,6 +1,6 @@
 //! Answers certificate requests, and publishes an issuer's keys.
 
-use guestcluster_planner::security::SecurityAction;
+use guestcluster_planner::model::security::SecurityAction;
 use k8s_openapi::api::core::v1::ConfigMap;
 
 use super::guest_api;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use guestcluster_pki::RequestedIdentity;
-use guestcluster_planner::observed::Vm;
-use guestcluster_planner::security::CertificateRequest;
+use guestcluster_planner::model::observed::Vm;
+use guestcluster_planner::model::security::CertificateRequest;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::Api;

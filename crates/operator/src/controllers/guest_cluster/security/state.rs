@@ -1,6 +1,6 @@
 //! What is remembered between reconciles.
 
-use guestcluster_planner::security::SecurityState;
+use guestcluster_planner::model::security::SecurityState;
 use guestcluster_shell::clock::Instant;
 
 /// The latest results, and when they were read.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use guestcluster_planner::observed::{Etcd, Guest, Probe};
+use guestcluster_planner::model::observed::{Etcd, Guest, Probe};
 use guestcluster_shell::clock::Instant;
 
 /// Consecutive probe failures that are ignored.
@@ -28,7 +28,7 @@ pub struct Probes {
     /// How long it took.
     pub duration: Duration,
     /// How long the guest API probes take.
-    pub latency: guestcluster_planner::latency::Latency,
+    pub latency: guestcluster_planner::model::latency::Latency,
     /// How long `/readyz` took in the last probe, if it passed.
     pub readyz: Option<Duration>,
 }

@@ -3,7 +3,8 @@
 //! Repairs need only what the operator generates itself, such as ordinals, phases and times. Text
 //! from the spec or the guest is left out.
 
-use guestcluster_api::{ConditionType, GuestClusterStatus, Reason};
+use guestcluster_api::conditions::{ConditionType, Reason};
+use guestcluster_api::status::GuestClusterStatus;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 

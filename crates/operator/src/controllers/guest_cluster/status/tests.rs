@@ -1,4 +1,4 @@
-use guestcluster_planner::observed::Probe;
+use guestcluster_planner::model::observed::Probe;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use rstest::rstest;

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use guestcluster_api::GuestClusterStatus;
-use guestcluster_planner::Observed;
-use guestcluster_planner::volumes::attachments::{Mismatch, mismatches};
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_planner::model::observed::Observed;
+use guestcluster_planner::model::volumes::attachments::{Mismatch, mismatches};
 use guestcluster_shell::clock::{Instant, monotonic};
 use tracing::debug;
 

@@ -3,8 +3,8 @@
 use guestcluster_api::names;
 use guestcluster_foreign::kubevirt::VirtualMachineInstance;
 use guestcluster_pki::ClientProfile;
-use guestcluster_planner::action::VersionedRef;
-use guestcluster_planner::volumes::attachments::Mismatch;
+use guestcluster_planner::model::action::VersionedRef;
+use guestcluster_planner::model::volumes::attachments::Mismatch;
 use http::Request;
 use serde_json::{Value, json};
 

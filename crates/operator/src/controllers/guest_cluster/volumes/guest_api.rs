@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_planner::volumes::DRIVER;
-use guestcluster_planner::volumes::attachments::Attachment;
+use guestcluster_planner::model::volumes::DRIVER;
+use guestcluster_planner::model::volumes::attachments::Attachment;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume};
 use k8s_openapi::api::storage::v1::VolumeAttachment;
 use kube::api::{DeleteParams, ListParams, Preconditions};

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use guestcluster_api::status::MachineStatus;
-use guestcluster_planner::machines::recorded;
-use guestcluster_planner::observed::{LocalVolume, Observed, Probe};
+use guestcluster_planner::facts::machines::recorded;
+use guestcluster_planner::model::observed::{LocalVolume, Observed, Probe};
 use guestcluster_shell::clock::{Instant, monotonic};
 use k8s_openapi::api::core::v1::{
     NodeSelectorTerm, PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec,

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::{labels, names};
-use guestcluster_planner::action::Kind;
-use guestcluster_planner::volumes::{CsiObject, CsiState};
-use guestcluster_planner::{Observed, backup, render};
-use guestcluster_shell::NamespacedName;
-use guestcluster_shell::store::Store;
+use guestcluster_planner::features::backup;
+use guestcluster_planner::model::action::Kind;
+use guestcluster_planner::model::digest::RENDER;
+use guestcluster_planner::model::observed::Observed;
+use guestcluster_planner::model::volumes::{CsiObject, CsiState};
+use guestcluster_shell::store::{NamespacedName, Store};
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use kube::api::ListParams;
 use kube::{Resource, ResourceExt};
@@ -82,7 +83,7 @@ fn object<K: Resource>(store: &Store<K>, name: &NamespacedName, uid: &str) -> Op
     let live = store.get(name)?;
     (live.labels().get(labels::CLUSTER_UID)? == uid).then(|| CsiObject {
         meta: convert::meta(live.as_ref()),
-        render: live.annotations().get(render::RENDER).cloned(),
+        render: live.annotations().get(RENDER).cloned(),
     })
 }
 

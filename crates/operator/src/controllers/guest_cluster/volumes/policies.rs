@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use guestcluster_planner::desired::Identity;
-use guestcluster_planner::volumes::{CsiState, DRIVER, ReclaimPolicy};
-use guestcluster_planner::{Desired, Observed};
+use guestcluster_planner::model::desired::{Desired, Identity};
+use guestcluster_planner::model::observed::Observed;
+use guestcluster_planner::model::volumes::{CsiState, DRIVER, ReclaimPolicy};
 use guestcluster_shell::clock::{Instant, monotonic};
 use guestcluster_shell::error::Error as CallError;
 use kube::api::ListParams;

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use guestcluster_api::spec::Taint;
-use guestcluster_planner::node_update::parse_taint;
-use guestcluster_planner::observed::{GuestNode, GuestPod};
+use guestcluster_planner::facts::node_update::parse_taint;
+use guestcluster_planner::model::observed::{GuestNode, GuestPod};
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Client, Resource, ResourceExt};
 use tokio::time::timeout;

@@ -1,6 +1,6 @@
 //! Reports a restore that cannot finish, and leaves the guest as it was.
 
-use guestcluster_api::Reason;
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::quoted::quote;
 use guestcluster_api::restore::{Edit, RestorePhase, RestoreStatus};
 use guestcluster_bootstrap::console::{Boot, mark_cause};

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::Role;
+use guestcluster_api::names;
 use guestcluster_api::operations::Activity;
 use guestcluster_api::restore::{RestorePhase, RestoreStatus, SavedSnapshot};
-use guestcluster_api::{Reason, names};
 use guestcluster_capacity::Requests;
 use guestcluster_placement::Rollout;
 

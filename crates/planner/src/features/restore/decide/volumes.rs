@@ -70,7 +70,7 @@ pub(crate) fn undo_switch(context: &Context<'_>, plan: &mut PlanBuilder) -> bool
         );
         restore
             .plan
-            .block(guestcluster_api::Reason::Pending, message);
+            .block(guestcluster_api::conditions::Reason::Pending, message);
     }
     false
 }

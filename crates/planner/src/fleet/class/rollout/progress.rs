@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use guestcluster_api::conditions::{ConditionType, Reason};
 use guestcluster_api::operations::{Activity, Power, Signals};
 use guestcluster_api::rollout::{
     GuestClusterRolloutStatus, GuestProgress, GuestState, qualified_name,
 };
-use guestcluster_api::{ConditionType, GuestCluster, Reason};
+use guestcluster_api::spec::GuestCluster;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 

@@ -2,9 +2,11 @@
 //!
 //! A guest's need follows from its root disks, so a lost status only makes it wait for its turn again.
 
-use guestcluster_api::class::AppliedClass;
-use guestcluster_api::rollout::{GuestClusterRolloutStatus, GuestState, RolloutPhase};
-use guestcluster_api::{GuestCluster, GuestClusterClass, GuestClusterRollout};
+use guestcluster_api::class::{AppliedClass, GuestClusterClass};
+use guestcluster_api::rollout::{
+    GuestClusterRollout, GuestClusterRolloutStatus, GuestState, RolloutPhase,
+};
+use guestcluster_api::spec::GuestCluster;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
@@ -88,7 +90,7 @@ pub fn is_refresh_due(
 }
 
 /// Adds to the guest's `next` `status.class` the image refresh that has reached it.
-pub fn with_refresh<'a>(
+pub(crate) fn with_refresh<'a>(
     mut next: AppliedClass,
     guest: &GuestCluster,
     class: Option<&GuestClusterClass>,

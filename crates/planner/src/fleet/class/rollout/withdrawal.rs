@@ -1,8 +1,8 @@
 //! Withdraws the access that a revision removes, while a window or the infrastructure holds up the rest of it.
 
-use guestcluster_api::class::AppliedClass;
-use guestcluster_api::rollout::RolloutPhase;
-use guestcluster_api::{GuestCluster, GuestClusterClass, GuestClusterRollout, GuestClusterSpec};
+use guestcluster_api::class::{AppliedClass, GuestClusterClass};
+use guestcluster_api::rollout::{GuestClusterRollout, RolloutPhase};
+use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
 use jiff1::tz::TimeZone;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};

@@ -18,7 +18,7 @@ async fn keeps_attachment_if_the_live_vmi_has_the_volume() {
     let volumes = json!({ "volumeStatus": [{ "name": "a-pv-1", "hotplugVolume": {} }] });
     let vmi = json!({ "metadata": {}, "spec": {}, "status": volumes });
     let (client, _) = client(move |_| (StatusCode::OK, vmi.clone()));
-    let mut attachment = guestcluster_planner::volumes::attachments::Attachment::default();
+    let mut attachment = guestcluster_planner::model::volumes::attachments::Attachment::default();
     (attachment.node, attachment.volume) = ("a-cp-1".to_owned(), "a-pv-1".to_owned());
     let mut observed = Observed::default();
     observed

@@ -3,13 +3,14 @@
 mod components;
 mod guest;
 
-use guestcluster_planner::action::{LoadBalancerAction, NodeAnnotation, RestoreAction};
-use guestcluster_planner::credentials::{Grants, Keys};
-use guestcluster_planner::load_balancers::ServiceRef;
-use guestcluster_planner::node_update::NodeUpdate;
-use guestcluster_planner::observed::{GuestPod, Probe, Secret, Service};
-use guestcluster_planner::security::{CertificateRequest, SecurityAction};
-use guestcluster_planner::volumes::attachments::Attachment;
+use guestcluster_planner::model::access::Grants;
+use guestcluster_planner::model::action::{LoadBalancerAction, NodeAnnotation, RestoreAction};
+use guestcluster_planner::model::keys::Keys;
+use guestcluster_planner::model::load_balancers::guest_service::ServiceRef;
+use guestcluster_planner::model::node_update::NodeUpdate;
+use guestcluster_planner::model::observed::{GuestPod, Probe, Secret, Service};
+use guestcluster_planner::model::security::{CertificateRequest, SecurityAction};
+use guestcluster_planner::model::volumes::attachments::Attachment;
 use guestcluster_shell::clock::now;
 
 use super::*;

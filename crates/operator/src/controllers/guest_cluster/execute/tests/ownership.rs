@@ -1,6 +1,6 @@
 //! Orphaning while the cache is stale.
 
-use guestcluster_planner::observed::{Probe, Secret};
+use guestcluster_planner::model::observed::{Probe, Secret};
 
 use super::*;
 use crate::controllers::guest_cluster::observe::ownership::probe_orphaned;

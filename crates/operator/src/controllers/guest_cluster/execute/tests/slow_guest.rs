@@ -1,8 +1,8 @@
 //! Reconciles of a guest that does not respond.
 
 use guestcluster_pki::{CertificateAuthority, OPERATOR_LIFETIME, Validity};
-use guestcluster_planner::action::CaKind;
-use guestcluster_planner::observed::{Meta, Secret, Service, Slice, Vmi};
+use guestcluster_planner::model::action::CaKind;
+use guestcluster_planner::model::observed::{Meta, Secret, Service, Slice, Vmi};
 use guestcluster_shell::clock::now;
 
 use super::*;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use guestcluster_planner::observed::{Etcd, Guest, Observed, Probe};
+use guestcluster_planner::model::observed::{Etcd, Guest, Observed, Probe};
 use guestcluster_shell::apply::Writer;
 
 use crate::controllers::guest_cluster::guest_clients::GuestClients;
@@ -93,7 +93,7 @@ fn node_filter(scope: &Scope<'_>, observed: &Observed) -> NodeFilter {
         .cluster
         .status
         .iter()
-        .flat_map(guestcluster_planner::machines::recorded);
+        .flat_map(guestcluster_planner::facts::machines::recorded);
     let names = recorded
         .map(|machine| &machine.name)
         .chain(observed.vms.keys());

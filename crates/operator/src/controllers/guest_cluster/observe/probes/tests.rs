@@ -1,10 +1,11 @@
 use std::cell::RefCell;
 
 use guestcluster_api::restore::{RestorePhase, RestoreStatus};
-use guestcluster_api::{GuestCluster, GuestClusterStatus};
-use guestcluster_planner::desired::{Desired, InForce, Settings};
-use guestcluster_planner::observed::EtcdMember;
-use guestcluster_shell::NamespacedName;
+use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_planner::model::desired::{Desired, InForce, Settings};
+use guestcluster_planner::model::observed::EtcdMember;
+use guestcluster_shell::store::NamespacedName;
 use rstest::rstest;
 
 use super::*;
@@ -114,7 +115,7 @@ fn skips_a_control_plane_that_a_restore_stops(#[case] phase: RestorePhase, #[cas
             }),
             ..GuestClusterStatus::default()
         }),
-        ..guestcluster_testkit::cluster("a").build()
+        ..guestcluster_testkit::build::cluster("a").build()
     };
     let scope = Scope {
         key: &NamespacedName::new("n", "a"),

@@ -1,7 +1,7 @@
 //! The guest is a real API server.
 
 use guestcluster_envtest::{Server, tools};
-use guestcluster_planner::observed::{Guest, Probe};
+use guestcluster_planner::model::observed::{Guest, Probe};
 use guestcluster_shell::apply::Writer;
 use kube::Client;
 use serde_json::{Value, json};

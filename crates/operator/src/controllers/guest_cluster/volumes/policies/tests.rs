@@ -1,8 +1,8 @@
 //! The guest is a real API server.
 
 use guestcluster_envtest::{Server, tools};
-use guestcluster_planner::volumes::ReclaimPolicy::{Delete, Retain};
-use guestcluster_planner::volumes::snapshots::Snapshot;
+use guestcluster_planner::model::volumes::ReclaimPolicy::{Delete, Retain};
+use guestcluster_planner::model::volumes::snapshots::Snapshot;
 use guestcluster_shell::apply::Writer;
 use serde_json::{Value, json};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use guestcluster_api::labels;
 use guestcluster_envtest::{Server, tools};
 use guestcluster_pki::{CaKind, CertificateAuthority, OPERATOR_LIFETIME, Validity};
-use guestcluster_planner::security::GROUP_BINDINGS;
+use guestcluster_planner::model::security::GROUP_BINDINGS;
 use guestcluster_shell::apply::Writer;
 use guestcluster_shell::clock::now;
 use http::Request;
