@@ -198,7 +198,7 @@ pub enum Secrets<'a> {
     /// For [`Role::JoinWorker`].
     Worker {
         /// The Kubernetes CA certificate, pinned during discovery.
-        authority: &'a Certificate,
+        ca: &'a Certificate,
         /// Bootstrap token, which must already exist in the guest.
         token: &'a BootstrapToken,
     },

@@ -71,13 +71,7 @@ pub(crate) fn documents(
             let hash = pki.kubernetes.certificate().public_key_hash().to_string();
             vec![join(config, options, token, &hash)]
         }
-        (
-            Role::JoinWorker,
-            Secrets::Worker {
-                authority: ca,
-                token,
-            },
-        ) => {
+        (Role::JoinWorker, Secrets::Worker { ca, token }) => {
             vec![join(
                 config,
                 options,

@@ -40,7 +40,7 @@ pub struct Options<'a> {
     /// Version of Cluster API's own kinds.
     pub api_version: ApiVersion,
     /// The guest's CA Secrets. Without them Cluster API generates new CAs.
-    pub authorities: Option<&'a [Secret]>,
+    pub cas: Option<&'a [Secret]>,
 }
 
 /// The result of an export.
@@ -64,7 +64,7 @@ pub enum ExportError {
         "Secret {0} with tls.crt and tls.key not found: wait until the guest's CAs exist, or \
          export without --with-pki"
     )]
-    MissingAuthority(String),
+    MissingCa(String),
     /// The manifests could not be read back.
     #[error("the manifests cannot be read back: {0}")]
     Unreadable(#[from] ImportError),
@@ -94,14 +94,14 @@ pub fn export(cluster: &GuestCluster, options: &Options<'_>) -> Result<Export, E
     let is_too_large = json!(kept).to_string().len() > MAX_ANNOTATION_BYTES;
     kept.retain(|path, _| !(is_too_large && spec_diff::is_translated(path)));
     annotate(&mut objects[0], &kept);
-    let secrets = match options.authorities {
+    let secrets = match options.cas {
         Some(stored) => {
             credentials::bind_admins(cluster, &mut objects);
             credentials::ca_secrets(&desired, stored)?
         }
         None => Vec::new(),
     };
-    let issues_new_cas = cluster.status.is_some() && options.authorities.is_none();
+    let issues_new_cas = cluster.status.is_some() && options.cas.is_none();
     kept.retain(|path, field| !unmapped::is_off_by_default(&cluster.spec, path, field));
     let mut unmapped = unmapped::list(&desired, &kept, options.api_version, issues_new_cas);
     unmapped.extend(is_too_large.then(|| unmapped::note(unmapped::TOO_LARGE)));

@@ -61,7 +61,7 @@ pub fn plan(observed: &Observed, now: Timestamp) -> Plan {
 /// has an eviction in progress, finished or cancelled, or has just resumed. Idle guests are not probed.
 pub fn needs_guest_probe(observed: &Observed) -> bool {
     observed.machines.values().any(|machine| {
-        let vmi = machine.instance.as_ref();
+        let vmi = machine.vmi.as_ref();
         let is_running = vmi.is_some_and(|vmi| readiness::is_started(machine, vmi));
         let is_evicting = eviction::needs_eviction(observed, machine);
         let is_booting = !machine.was_linked() || !readiness::was_ready(machine);

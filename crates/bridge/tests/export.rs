@@ -25,7 +25,7 @@ const VERSIONS: [ApiVersion; 2] = [ApiVersion::V1Beta1, ApiVersion::V1Beta2];
 fn exported(cluster: &GuestCluster, api_version: ApiVersion) -> Export {
     let options = Options {
         api_version,
-        authorities: None,
+        cas: None,
     };
     let export = export(cluster, &options).unwrap_or_else(|error| panic!("{error}"));
     for object in &export.objects {

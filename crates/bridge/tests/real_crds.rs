@@ -39,7 +39,7 @@ async fn accepts_every_exported_object() {
             for api_version in [ApiVersion::V1Beta1, ApiVersion::V1Beta2] {
                 let options = Options {
                     api_version,
-                    authorities: None,
+                    cas: None,
                 };
                 let export = export(&cluster, &options).unwrap_or_else(|error| panic!("{error}"));
                 for object in &export.objects {

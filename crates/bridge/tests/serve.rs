@@ -168,7 +168,7 @@ fn clears_zones_after_schema_change() {
     let mut world = World::settled(Schema::V1Beta1, 1, 0);
     world.observed.zones = ["a", "b"].map(str::to_owned).into();
     world.step();
-    (world.observed.dialect, world.observed.contract) = (Schema::V1Beta2, Schema::V1Beta2);
+    (world.observed.schema, world.observed.contract) = (Schema::V1Beta2, Schema::V1Beta2);
     assert_eq!(kinds(&world.step()), ["ForgetZones"]);
     assert_eq!(world.step(), []);
     let status = world.observed.infra.unwrap().status.unwrap();

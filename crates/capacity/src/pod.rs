@@ -13,7 +13,7 @@ pub struct PodShape {
     /// Init containers, in order.
     pub init: Vec<InitContainer>,
     /// Pod-level requests, which override the containers' sum per resource.
-    pub whole: Requests,
+    pub pod_level: Requests,
     /// RuntimeClass overhead.
     pub overhead: Requests,
 }
@@ -24,7 +24,7 @@ pub struct InitContainer {
     /// Container requests.
     pub requests: Requests,
     /// Whether this is a sidecar (`restartPolicy: Always`).
-    pub stays: bool,
+    pub is_sidecar: bool,
 }
 
 impl PodShape {
@@ -42,13 +42,13 @@ impl PodShape {
             let mut current = sidecars.clone();
             current.add(&container.requests);
             peak.raise(&current);
-            if container.stays {
+            if container.is_sidecar {
                 sum.add(&container.requests);
                 sidecars = current;
             }
         }
         sum.raise(&peak);
-        for (resource, amount) in self.whole.iter() {
+        for (resource, amount) in self.pod_level.iter() {
             sum = sum.with(resource, amount);
         }
         sum.add(&self.overhead);
@@ -72,7 +72,7 @@ mod tests {
     fn init(milli: i128, stays: bool) -> InitContainer {
         InitContainer {
             requests: cpu(milli),
-            stays,
+            is_sidecar: stays,
         }
     }
 
@@ -106,7 +106,7 @@ mod tests {
     fn pod_level_requests_override_sum() {
         let shape = PodShape {
             containers: vec![cpu(100).with("memory", Quantity::units(7))],
-            whole: cpu(250),
+            pod_level: cpu(250),
             overhead: cpu(5),
             ..PodShape::default()
         };

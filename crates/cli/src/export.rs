@@ -85,7 +85,7 @@ pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<(
             Version::V1beta1 => ApiVersion::V1Beta1,
             Version::V1beta2 => ApiVersion::V1Beta2,
         },
-        authorities: cas.as_deref(),
+        cas: cas.as_deref(),
     };
     let mut exports = Vec::new();
     for cluster in &mut clusters {
@@ -278,7 +278,7 @@ mod tests {
         let read = from_cluster(infrastructure(), "tenant-a", &options, "prod").await;
         let (cluster, cas) = read.unwrap();
         let export_options = export::Options {
-            authorities: cas.as_deref(),
+            cas: cas.as_deref(),
             ..export::Options::default()
         };
         let export = export::export(&cluster, &export_options).unwrap();

@@ -201,7 +201,7 @@ fn issue(
     let kubeconfig = Kubeconfig {
         cluster,
         server: &format!("https://{endpoint}"),
-        authority: ca.certificate(),
+        ca: ca.certificate(),
         credentials: &ca.issue_client_in(
             group.or(ClientProfile::Admin.organization()),
             ClientProfile::Admin,

@@ -128,7 +128,7 @@ async fn read(
     };
     let links = inventory::links(&Objects {
         vms: vms.iter().collect(),
-        instances: vmis.iter().collect(),
+        vmis: vmis.iter().collect(),
         launchers: launchers.iter().collect(),
     });
     Ok((links, hosts))

@@ -138,7 +138,7 @@ struct Planned {
     key: NamespacedName,
     desired: Desired,
     status: GuestClusterStatus,
-    holdings: Vec<Allocation>,
+    allocations: Vec<Allocation>,
 }
 
 impl Session {
@@ -191,7 +191,7 @@ impl Session {
                 key,
                 desired,
                 status: preview.status,
-                holdings: infra.holdings,
+                allocations: infra.allocations,
             };
             let result = self.record(guest, infra.usage);
             // A blocked change never reaches the state that the result should describe.
@@ -253,7 +253,12 @@ fn fleet(snapshot: &Snapshot, planned: &[Planned], except: Option<NamespacedName
         .collect();
     let mut fleet = snapshot.fleet_without(&keys);
     for guest in planned {
-        n_plus_one::add_guest(&mut fleet, &guest.desired, &guest.status, &guest.holdings);
+        n_plus_one::add_guest(
+            &mut fleet,
+            &guest.desired,
+            &guest.status,
+            &guest.allocations,
+        );
     }
     fleet
 }

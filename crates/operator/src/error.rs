@@ -142,7 +142,7 @@ mod tests {
     #[case::invalid_secret(
         Error::DamagedSecret {
             secret: "a".to_owned(),
-            source: guestcluster_pki::Error::NotAnAuthority,
+            source: guestcluster_pki::Error::NotACa,
         },
         Class::Rejected
     )]

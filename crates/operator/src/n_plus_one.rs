@@ -165,7 +165,7 @@ impl Analyzer {
     pub fn view(&self, guest: &NamespacedName) -> Option<FleetView> {
         let latest = lock(&self.shared.latest).clone()?;
         Some(FleetView {
-            outlook: latest.results.guests.get(&guest.to_string()).cloned(),
+            analysis: latest.results.guests.get(&guest.to_string()).cloned(),
             fleet: Arc::clone(&latest.inputs.fleet),
         })
     }
@@ -262,7 +262,7 @@ impl Analyzer {
 fn changed_guests(previous: Option<&Analysis>, results: &Analysis) -> Vec<NamespacedName> {
     let before = |guest: &String| previous.and_then(|previous| previous.guests.get(guest));
     let changed = results.guests.iter();
-    let changed = changed.filter(|(guest, outlook)| before(guest) != Some(*outlook));
+    let changed = changed.filter(|(guest, analysis)| before(guest) != Some(*analysis));
     changed
         .filter_map(|(guest, _)| guest.split_once('/'))
         .map(|(namespace, name)| NamespacedName::new(namespace, name))
@@ -277,11 +277,11 @@ mod tests {
 
     fn results(guests: [(&str, &[&str]); 2]) -> Analysis {
         let loss = |host: &&str| ((*host).to_owned(), Loss::default());
-        let outlook = |hosts: &[&str]| GuestAnalysis {
+        let analysis = |hosts: &[&str]| GuestAnalysis {
             losses: hosts.iter().map(loss).collect(),
             ..GuestAnalysis::default()
         };
-        let guests = guests.map(|(guest, hosts)| (guest.to_owned(), outlook(hosts)));
+        let guests = guests.map(|(guest, hosts)| (guest.to_owned(), analysis(hosts)));
         Analysis {
             guests: guests.into(),
             ..Analysis::default()
@@ -305,7 +305,7 @@ mod tests {
         let analyzer = Analyzer::default();
         assert_eq!(
             analyzer.drain_result("host-1", monotonic(), &Drains::default()),
-            Feasibility::NotAsked
+            Feasibility::NotAnalyzed
         );
         assert_eq!(analyzer.failing_hosts(), None);
         assert!(analyzer.view(&NamespacedName::new("a", "one")).is_none());
@@ -341,7 +341,7 @@ mod tests {
         );
         assert_eq!(
             analyzer.drain_result("host-1", later, &Drains::default()),
-            Feasibility::NotAsked
+            Feasibility::NotAnalyzed
         );
         analyzer.set(analysis(later, true));
         assert_eq!(
@@ -362,7 +362,7 @@ mod tests {
         drains.started.insert("host-2".to_owned());
         assert_eq!(
             analyzer.drain_result("host-1", time, &drains),
-            Feasibility::NotAsked
+            Feasibility::NotAnalyzed
         );
     }
 
@@ -370,7 +370,7 @@ mod tests {
     fn latest_result_requires_capi_machines() {
         let analyzer = Analyzer::default();
         analyzer.set(analysis(monotonic(), false));
-        assert_eq!(analyzer.latest_result("host-1"), Feasibility::NotAsked);
+        assert_eq!(analyzer.latest_result("host-1"), Feasibility::NotAnalyzed);
         analyzer.set(analysis(monotonic(), true));
         assert_eq!(analyzer.latest_result("host-1"), Feasibility::Fits);
     }

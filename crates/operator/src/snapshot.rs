@@ -106,7 +106,7 @@ impl Snapshot {
             clusters: self.stores.clusters.clone(),
             namespaces: list(all(client)).await?,
             kubevirts: list(all(client)).await?,
-            service_ranges: list(all(client)).await?,
+            service_cidrs: list(all(client)).await?,
             storage_classes: list(all(client)).await?,
             priority_classes: list(all(client)).await?,
             quotas: list(Watch::new(Api::namespaced(client.clone(), namespace))).await?,
@@ -119,7 +119,7 @@ impl Snapshot {
         let mut observed = without_probes(&stores, cluster, desired);
         observed.infra.usage = self.usage.clone();
         observed.fleet = Some(FleetView {
-            outlook: None,
+            analysis: None,
             fleet: Arc::new(others),
         });
         Ok(observed)
@@ -148,7 +148,7 @@ async fn machine_stores(client: &Client, desired: &Desired) -> Result<Stores, Li
     let launchers = format!("{}={}", labels::KUBEVIRT_APP, labels::KUBEVIRT_LAUNCHER);
     Ok(Stores {
         vms: list(owned(client, desired)).await?,
-        instances: list(owned(client, desired)).await?,
+        vmis: list(owned(client, desired)).await?,
         launchers: list(owned(client, desired).labels(&launchers)).await?,
         disks: list(owned(client, desired)).await?,
         ..Stores::default()

@@ -173,8 +173,8 @@ fn client() -> anyhow::Result<Client> {
 
 fn settings(args: &Args) -> Settings {
     Settings {
-        infra_pod_ranges: args.infra_pod_cidrs.clone(),
-        infra_service_ranges: args.infra_service_cidrs.clone(),
+        infra_pod_cidrs: args.infra_pod_cidrs.clone(),
+        infra_service_cidrs: args.infra_service_cidrs.clone(),
         infra_overlay_ports: args.infra_overlay_ports.clone(),
         infra_pod_mtu: args.infra_pod_mtu.or_else(pod_mtu::detect),
         infra_keeps_vm_addresses: args.infra_keeps_vm_addresses,
@@ -228,7 +228,7 @@ async fn run_controllers(
         |key: NamespacedName| async move { maintenance.reconcile(&key).await };
     let provider = async {
         if args.capk_provider {
-            let config = contexts::provider(context, &maintenance.bridged);
+            let config = contexts::provider(context, &maintenance.capi_machines);
             capi::run(config, &diagnostics.health, shutdown).await;
         }
     };

@@ -60,7 +60,7 @@ impl Guest {
 
     fn api(&self) -> GuestApi<'_> {
         GuestApi {
-            way: Connection::Client(self.client.clone()),
+            connection: Connection::Client(self.client.clone()),
             calls: &self.calls,
         }
     }

@@ -36,7 +36,7 @@ async fn assert_access(server: &Server, spec: &Value, expected: bool) {
 async fn recreates_deleted_objects_and_keeps_edited_ones() {
     let server = Server::start(&tools(), Path::new(env!("CARGO_TARGET_TMPDIR"))).await;
     let guest = GuestApi {
-        way: Connection::Client(server.admin()),
+        connection: Connection::Client(server.admin()),
         calls: &Writer::new("test", Duration::from_secs(60)),
     };
     let read = |namespace, name| json!({ "verb": "get", "resource": "configmaps", "namespace": namespace, "name": name });

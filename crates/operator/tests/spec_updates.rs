@@ -145,9 +145,9 @@ fn simulate(before: GuestClusterSpec, after: GuestClusterSpec, expected: Effect)
         && world.running().len() == machines.len()
         && world.running() != machines;
     if plan
-        .holds
+        .blockers
         .iter()
-        .any(|hold| hold.reason == Reason::Outdated)
+        .any(|blocker| blocker.reason == Reason::Outdated)
         || replaces_pool
     {
         Ok(Effect::Rollout)

@@ -68,7 +68,7 @@ impl CertificateAuthority {
         let certificate = Certificate::from_pem(certificate)?;
         let key = PrivateKey::from_pem(key)?;
         if !certificate.is_ca() {
-            return Err(Error::NotAnAuthority);
+            return Err(Error::NotACa);
         }
         if !certificate.matches(&key)? {
             return Err(Error::KeyMismatch("certificate"));

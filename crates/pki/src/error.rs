@@ -34,7 +34,7 @@ pub enum Error {
     KeyMismatch(&'static str),
     /// The certificate is not a CA.
     #[error("the certificate is not a CA (basicConstraints lacks CA:TRUE)")]
-    NotAnAuthority,
+    NotACa,
     /// The validity period is empty, for example because the CA has expired.
     #[error("empty validity period: notBefore is {not_before} and notAfter is {not_after}")]
     EmptyValidity {

@@ -17,7 +17,7 @@ pub struct Kubeconfig<'a> {
     /// `https://host:port`.
     pub server: &'a str,
     /// The CA of the API servers.
-    pub authority: &'a Certificate,
+    pub ca: &'a Certificate,
     /// The client certificate and key.
     pub credentials: &'a ClientCredentials,
 }
@@ -60,7 +60,7 @@ impl Kubeconfig<'_> {
         check_name(self.cluster)?;
         check_server(self.server)?;
         let (cluster, server) = (self.cluster, self.server);
-        let ca = STANDARD.encode(self.authority.pem());
+        let ca = STANDARD.encode(self.ca.pem());
         let certificate = STANDARD.encode(self.credentials.certificate.pem());
         let key = Zeroizing::new(STANDARD.encode(self.credentials.key.expose_pem()));
         Ok(KubeconfigDocument(Zeroizing::new(format!(
@@ -95,7 +95,7 @@ pub struct KubeconfigFacts {
     /// `https://host:port`.
     pub server: String,
     /// The CA of the API servers.
-    pub authority: Certificate,
+    pub ca: Certificate,
     /// The client certificate.
     pub client: Certificate,
 }
@@ -118,7 +118,7 @@ impl KubeconfigFacts {
         }
         Ok(Self {
             server: cluster.server.clone(),
-            authority: Certificate::from_pem(&decode(&cluster.certificate_authority_data)?)?,
+            ca: Certificate::from_pem(&decode(&cluster.certificate_authority_data)?)?,
             client,
         })
     }

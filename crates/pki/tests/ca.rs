@@ -175,7 +175,7 @@ fn rejects_invalid_material() {
     assert_eq!(error(good, other), Error::KeyMismatch("certificate"));
     assert_eq!(
         error(include_str!("fixtures/no-authority.crt"), key),
-        Error::NotAnAuthority
+        Error::NotACa
     );
     assert_eq!(
         error(&format!("{good}{good}"), key),

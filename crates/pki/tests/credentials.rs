@@ -51,7 +51,7 @@ fn kubeconfig_round_trips() {
     let document = Kubeconfig {
         cluster: "prod",
         server: "https://203.0.113.10:6443",
-        authority: ca.certificate(),
+        ca: ca.certificate(),
         credentials: &admin,
     }
     .render()
@@ -65,7 +65,7 @@ fn kubeconfig_round_trips() {
         KubeconfigFacts::from_secret(&document.to_secret()).unwrap(),
         KubeconfigFacts {
             server: "https://203.0.113.10:6443".to_owned(),
-            authority: ca.certificate().clone(),
+            ca: ca.certificate().clone(),
             client: admin.certificate,
         }
     );
@@ -79,7 +79,7 @@ fn rejects_invalid_kubeconfig() {
         Kubeconfig {
             cluster,
             server,
-            authority: ca,
+            ca,
             credentials: &admin,
         }
         .render()
@@ -111,7 +111,7 @@ fn rejects_invalid_kubeconfig() {
     let mixed = Kubeconfig {
         cluster: "a",
         server: "https://a:1",
-        authority: ca,
+        ca,
         credentials: &mismatched,
     };
     assert_eq!(

@@ -203,7 +203,7 @@ fn measure(hosts: usize, machines: usize, scenario: Scenario) {
             counts[match outcome {
                 Outcome::Fits { .. } => 0,
                 Outcome::Short(_) => 1,
-                Outcome::NotKnown(_) => 2,
+                Outcome::Inconclusive(_) => 2,
             }] += 1;
         }
         format!("{}/{}/{}", counts[0], counts[1], counts[2])
@@ -227,7 +227,7 @@ fn measure(hosts: usize, machines: usize, scenario: Scenario) {
     );
     let short = outcomes.iter().find_map(|(host, outcome)| match outcome {
         Outcome::Short(short) => Some((host, short)),
-        Outcome::Fits { .. } | Outcome::NotKnown(_) => None,
+        Outcome::Fits { .. } | Outcome::Inconclusive(_) => None,
     });
     if let Some((host, short)) = short {
         let (advice, time) = fastest(|| what_if.recommend(short));

@@ -21,7 +21,7 @@ pub struct SelectorRequirement {
     /// The field or label to match.
     pub of: SelectorKey,
     /// The operator and its values.
-    pub test: SelectorOperator,
+    pub operator: SelectorOperator,
 }
 
 /// The Node field or label that a requirement matches.
@@ -57,7 +57,7 @@ impl SelectorRequirement {
             SelectorKey::Label(key) => labels.get(key),
         };
         let number = || value.and_then(|value| value.parse::<i64>().ok());
-        match &self.test {
+        match &self.operator {
             SelectorOperator::In(values) => value.is_some_and(|value| values.contains(value)),
             SelectorOperator::NotIn(values) => value.is_none_or(|value| !values.contains(value)),
             SelectorOperator::Exists => value.is_some(),
@@ -91,7 +91,7 @@ pub struct EtcdDisk<'a> {
     /// PV name.
     pub volume: &'a str,
     /// The PV's node affinity, if any.
-    pub reach: Option<&'a VolumeAffinity>,
+    pub affinity: Option<&'a VolumeAffinity>,
 }
 
 /// A failure domain.
@@ -141,7 +141,7 @@ pub fn disk_spread<'a>(
     let mut in_zone = on_host.clone();
     let mut all_known = true;
     for disk in disks {
-        let affinity = disk.reach;
+        let affinity = disk.affinity;
         let matching: Vec<&Host> = match affinity {
             Some(affinity) => hosts.iter().filter(|host| affinity.matches(host)).collect(),
             None => Vec::new(),

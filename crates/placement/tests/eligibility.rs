@@ -37,7 +37,7 @@ fn only_shared_cpus_fit_without_cpu_manager() {
         };
         let outcome = WhatIf::new(&fleet).without(&[]);
         assert!(
-            matches!(&outcome, Ok(Outcome::Short(short)) if short.homeless == ["pinned"]),
+            matches!(&outcome, Ok(Outcome::Short(short)) if short.unplaced == ["pinned"]),
             "{outcome:?}"
         );
     }

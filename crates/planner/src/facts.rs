@@ -114,7 +114,7 @@ impl<'a> Context<'a> {
             template_hashes: by_pool(desired, |pool| {
                 Some(manifests::template_hashes(desired, pool))
             }),
-            evictions: (observed.instances.iter())
+            evictions: (observed.vmis.iter())
                 .filter_map(|(name, vmi)| Some((&**name, eviction::of_vmi(&observed.infra, vmi)?)))
                 .collect(),
             keys: rotation::keys(desired, observed),
@@ -222,7 +222,7 @@ impl<'a> Context<'a> {
     }
 
     pub(crate) fn is_migrating(&self, machine: &MachineView<'_>) -> bool {
-        self.migration(machine).map(|migration| migration.progress) == Some(Progress::Moves)
+        self.migration(machine).map(|migration| migration.progress) == Some(Progress::Running)
     }
 
     /// Returns whether the machine's migration has no target yet.
@@ -238,7 +238,7 @@ impl<'a> Context<'a> {
     pub(crate) fn ordinals(&self) -> Ordinals<'_> {
         Ordinals {
             cluster: &self.desired.identity.name,
-            seen: self.observed,
+            observed: self.observed,
             previous: self.previous,
             machines: &self.machines,
         }

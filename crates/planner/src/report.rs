@@ -52,7 +52,7 @@ pub fn status(
         now,
         ordinals: Ordinals {
             cluster: &desired.identity.name,
-            seen: observed,
+            observed,
             previous,
             machines: &machines,
         },
@@ -213,7 +213,7 @@ fn control_plane(facts: &Pools<'_>) -> ControlPlaneStatus {
         certificates_expire: certificates_expire(facts),
         disks_sharing_storage: conditions::disks_sharing_storage(
             facts.desired,
-            facts.ordinals.seen,
+            facts.ordinals.observed,
             facts.ordinals.previous,
         ),
         machines: pool.machines,
@@ -222,8 +222,8 @@ fn control_plane(facts: &Pools<'_>) -> ControlPlaneStatus {
 
 /// Returns the earliest certificate expiry, or the previous value if no machine was probed.
 fn certificates_expire(facts: &Pools<'_>) -> Option<Time> {
-    let known = facts.ordinals.seen.certificates.values();
-    let known = known.map(|certificate| certificate.ends).min();
+    let known = facts.ordinals.observed.certificates.values();
+    let known = known.map(|certificate| certificate.not_after).min();
     let before = &facts.ordinals.previous.control_plane.certificates_expire;
     known.map(Time).or_else(|| before.clone())
 }
@@ -319,7 +319,7 @@ impl Pools<'_> {
                 why: DisruptionReason::Unhealthy,
             } => of_pool(machine),
             Action::Delete { object, .. } if object.kind == Kind::VirtualMachine => {
-                let is_rejected = self.ordinals.seen.rejections.contains_key(&action.id());
+                let is_rejected = self.ordinals.observed.rejections.contains_key(&action.id());
                 has_failed(&object.name) && of_pool(&object.name) && !is_rejected
             }
             _ => false,
@@ -337,12 +337,12 @@ impl Pools<'_> {
 
     fn machine(&self, machine: &MachineView<'_>) -> MachineStatus {
         let previous = machine.previous;
-        let running = machine.instance.filter(|vmi| vmi.phase == "Running");
-        let leaving = match &self.plan.departures {
-            Some(departures) => departures.get(&machine.name).copied(),
+        let running = machine.vmi.filter(|vmi| vmi.phase == "Running");
+        let leaving = match &self.plan.removals {
+            Some(removals) => removals.get(&machine.name).copied(),
             None => machine.removal_reason(),
         };
-        let claim = local_volumes::claim(self.ordinals.seen, machine);
+        let claim = local_volumes::claim(self.ordinals.observed, machine);
         MachineStatus {
             local_claim: claim.map(str::to_owned),
             failed_instance: claim.and_then(|_| local_volumes::failed_instance(machine).cloned()),
@@ -365,7 +365,7 @@ impl Pools<'_> {
             boot_instance: previous
                 .and_then(|p| p.boot_instance.clone())
                 .or_else(|| running.map(|vmi| vmi.meta.uid.clone())),
-            instance: machine.later_instance().cloned(),
+            instance: machine.later_vmi().cloned(),
             replacement_requested: self.is_replacement_requested(machine),
             certificate_settings: previous
                 .and_then(|p| p.certificate_settings.clone())
@@ -380,7 +380,7 @@ impl Pools<'_> {
             eviction: self.plan.evictions.get(&machine.name).cloned(),
             eviction_held_since: availability::held_since(
                 machine,
-                self.ordinals.seen,
+                self.ordinals.observed,
                 self.plan,
                 self.now,
             )

@@ -47,7 +47,7 @@ const MACHINES: [&str; 4] = ["prod-cp-x1", "prod-cp-x2", "prod-cp-x3", "prod-gen
 #[test]
 fn adoption_restarts_no_machine() {
     let mut world = adopted(prod());
-    let before = world.observe().instances;
+    let before = world.observe().vmis;
     for _ in 0..100 {
         let plan = world.reconcile(ReconcileFault::None);
         let changes =
@@ -56,7 +56,7 @@ fn adoption_restarts_no_machine() {
         world.advance(1);
     }
     settle(&mut world);
-    let after = world.observe().instances;
+    let after = world.observe().vmis;
     let uids = |all: &std::collections::BTreeMap<String, _>| -> Vec<String> {
         let uid = |i: &guestcluster_planner::model::observed::Vmi| i.meta.uid.clone();
         all.values().map(uid).collect()
@@ -122,7 +122,7 @@ fn drain_replaces_adopted_machines() {
         settle(&mut world);
         world.step(Step::Drain(number));
         settle(&mut world);
-        let vmis = world.observe().instances;
+        let vmis = world.observe().vmis;
         let is_on_host =
             |i: &guestcluster_planner::model::observed::Vmi| i.host.as_deref() == Some(host);
         assert!(!vmis.values().any(is_on_host), "{}", world.log());
@@ -189,10 +189,14 @@ fn loss_of_only_adopted_member_needs_intervention() {
     let (plan, _) = world.dry_run();
     let reports_loss = |blocker: &guestcluster_planner::model::action::Blocker| {
         blocker.reason == Reason::Lost
-            && blocker.needs_person
+            && blocker.needs_intervention
             && blocker.message.contains("prod-cp-x1")
     };
-    assert!(plan.holds.iter().any(reports_loss), "{:#?}", plan.holds);
+    assert!(
+        plan.blockers.iter().any(reports_loss),
+        "{:#?}",
+        plan.blockers
+    );
     assert!(world.running().is_empty(), "expected no replacement");
 }
 
@@ -200,10 +204,7 @@ fn loss_of_only_adopted_member_needs_intervention() {
 fn replaces_one_of_two_colocated_adopted_machines() {
     let mut world = adopted(prod());
     settle(&mut world);
-    let host = world.observe().instances["prod-cp-x1"]
-        .host
-        .clone()
-        .unwrap();
+    let host = world.observe().vmis["prod-cp-x1"].host.clone().unwrap();
     world.bind("prod-cp-x2", &host);
     settle(&mut world);
     let stayed = |name: &str| world.running().contains(&name.to_owned());

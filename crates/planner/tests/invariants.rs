@@ -194,11 +194,11 @@ fn settles(world: &mut World, max_ticks: u32) -> bool {
         if !is_settled {
             return false;
         }
-        if observed.instances.values().all(|vmi| !vmi.meta.deleting)
+        if observed.vmis.values().all(|vmi| !vmi.meta.deleting)
             && observed
                 .migrations
                 .values()
-                .all(|migration| migration.progress != Progress::Moves)
+                .all(|migration| migration.progress != Progress::Running)
             && !world.has_backup_in_progress()
             && world.unfinished_work().is_none()
         {

@@ -36,7 +36,7 @@ const FAULTS: &[(Step, &str)] = &[
 ];
 
 fn is_done(world: &World) -> bool {
-    let mut vmis = world.observe().instances.into_values();
+    let mut vmis = world.observe().vmis.into_values();
     world.is_ready()
         && world.is_up_to_date()
         && world.endpoint_serves()

@@ -47,7 +47,7 @@ fn cordoned() -> Node {
 fn observed() -> Observed {
     Observed {
         node: Some(node()),
-        foresight: Feasibility::Fits,
+        feasibility: Feasibility::Fits,
         machines: vec![machine("a-cp-1")],
         ..Observed::default()
     }
@@ -79,9 +79,9 @@ fn elsewhere(name: &str) -> HostedMachine {
 
 fn short() -> Feasibility {
     Feasibility::Short {
-        homeless: vec!["tenant-a/a-cp-1".to_owned()],
+        unplaced: vec!["tenant-a/a-cp-1".to_owned()],
         why: "host-2 is full".to_owned(),
-        cure: Some("add a host".to_owned()),
+        recommendation: Some("add a host".to_owned()),
     }
 }
 
@@ -124,32 +124,32 @@ fn condition(plan: &Plan, type_: &str) -> (String, String, String) {
 #[case::enforced_and_short(CapacityPolicy::Enforce, short(), Phase::Blocked, "CapacityShort")]
 #[case::enforced_and_inconclusive(
     CapacityPolicy::Enforce,
-    Feasibility::NotKnown,
+    Feasibility::Inconclusive,
     Phase::Pending,
     "CapacityUnknown"
 )]
 #[case::enforced_and_pending(
     CapacityPolicy::Enforce,
-    Feasibility::NotAsked,
+    Feasibility::NotAnalyzed,
     Phase::Pending,
     "CapacityUnknown"
 )]
 #[case::warned_and_short(CapacityPolicy::Warn, short(), Phase::Draining, "Draining")]
 #[case::warned_and_inconclusive(
     CapacityPolicy::Warn,
-    Feasibility::NotKnown,
+    Feasibility::Inconclusive,
     Phase::Draining,
     "Draining"
 )]
 #[case::warned_and_pending(
     CapacityPolicy::Warn,
-    Feasibility::NotAsked,
+    Feasibility::NotAnalyzed,
     Phase::Pending,
     "CapacityUnknown"
 )]
 #[case::ignored(
     CapacityPolicy::Ignore,
-    Feasibility::NotAsked,
+    Feasibility::NotAnalyzed,
     Phase::Draining,
     "Draining"
 )]
@@ -164,7 +164,7 @@ fn cordons_only_when_capacity_policy_allows(
         ..request()
     };
     let observed = Observed {
-        foresight: analysis,
+        feasibility: analysis,
         ..observed()
     };
     let plan = planned(&request, &observed, &HostMaintenanceStatus::default());
@@ -175,13 +175,13 @@ fn cordons_only_when_capacity_policy_allows(
             uid: "u".to_owned(),
         }];
     assert_eq!(cordons, phase == Phase::Draining, "{:?}", plan.actions);
-    assert!(plan.look_again.is_some(), "expected a requeue");
+    assert!(plan.requeue_at.is_some(), "expected a requeue");
 }
 
 #[test]
 fn reports_shortfall_with_recommendation() {
     let observed = Observed {
-        foresight: short(),
+        feasibility: short(),
         ..observed()
     };
     let plan = planned(&request(), &observed, &HostMaintenanceStatus::default());
@@ -196,7 +196,7 @@ fn reports_shortfall_with_recommendation() {
 fn started_drain_ignores_later_shortfall() {
     let observed = Observed {
         node: Some(cordoned()),
-        foresight: short(),
+        feasibility: short(),
         ..observed()
     };
     // The cordon shows that draining has started, even if the status was lost.
@@ -281,13 +281,13 @@ fn keeps_host_cordoned(#[case] node: Node, #[case] acts: bool) {
 
 #[rstest]
 #[case::queued(machine("a-cp-1"), State::Waiting)]
-#[case::evicting(HostedMachine { word: EvictionStatus::Leaves, ..machine("a-cp-1") }, State::Leaving)]
+#[case::evicting(HostedMachine { eviction: EvictionStatus::InProgress, ..machine("a-cp-1") }, State::Leaving)]
 #[case::waiting_for_pods(
-    HostedMachine { word: EvictionStatus::Waits("2 Pods".to_owned()), ..machine("a-cp-1") },
+    HostedMachine { eviction: EvictionStatus::Waiting("2 Pods".to_owned()), ..machine("a-cp-1") },
     State::Leaving
 )]
 #[case::no_feasible_host(
-    HostedMachine { word: EvictionStatus::Stays("full".to_owned()), ..machine("a-cp-1") },
+    HostedMachine { eviction: EvictionStatus::Blocked("full".to_owned()), ..machine("a-cp-1") },
     State::Stuck
 )]
 #[case::vmi_terminating(HostedMachine { stopping: true, ..machine("a-cp-1") }, State::Leaving)]
@@ -332,7 +332,7 @@ fn drained_host_reports_foreign_vms_and_goes_idle() {
     assert_eq!(status(&first).summary.as_deref(), Some("2/2 moved"));
     assert_eq!(status(&first).machines[0].to.as_deref(), Some("host-2"));
     assert!(condition(&first, "Ready").2.contains("1 VM"));
-    assert_eq!((first.actions.len(), first.look_again), (0, None));
+    assert_eq!((first.actions.len(), first.requeue_at), (0, None));
     let later = start() + SignedDuration::from_hours(1);
     let again = plan(&request(), &observed, &status(&first), later);
     assert_eq!(again.status, first.status, "time alone changes nothing");
@@ -366,7 +366,7 @@ fn paused_maintenance_does_not_start() {
     assert_eq!(status(&first).phase, Some(Phase::Paused));
     assert!(first.actions.is_empty() && status(&first).machines.is_empty());
     let short = Observed {
-        foresight: short(),
+        feasibility: short(),
         ..observed()
     };
     let then = planned(&request(), &short, &status(&first));

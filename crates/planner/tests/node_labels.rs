@@ -40,7 +40,7 @@ fn node(observed: &mut Observed) -> &mut GuestNode {
 
 /// Moves the VMI of [`NODE`] to `host`, and sets that host's zone.
 fn runs_on(observed: &mut Observed, host: &str, zone: Option<&str>) {
-    observed.instances.get_mut(NODE).unwrap().host = Some(host.to_owned());
+    observed.vmis.get_mut(NODE).unwrap().host = Some(host.to_owned());
     let known = observed
         .infra
         .hosts
@@ -102,7 +102,7 @@ fn removes_stale_zone() {
 
 #[test]
 fn removes_labels_of_stopped_machine() {
-    let changed = changes(|observed| observed.instances.get_mut(NODE).unwrap().host = None);
+    let changed = changes(|observed| observed.vmis.get_mut(NODE).unwrap().host = None);
     let off = [labels::NODE_HOST, labels::NODE_ZONE, labels::ZONE].map(|key| (key, None));
     assert_eq!(changed, expected(off));
 }

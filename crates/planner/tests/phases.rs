@@ -56,12 +56,12 @@ fn machine((name, pool): (&'static str, &str)) -> Fixture {
             ..Secret::default()
         },
     );
-    observed.instances.insert(
+    observed.vmis.insert(
         name.to_owned(),
         Vmi {
             meta,
             phase: "Running".to_owned(),
-            placed: Some(start()),
+            scheduled_at: Some(start()),
             ..Vmi::default()
         },
     );
@@ -170,14 +170,14 @@ impl Fixture {
 
     fn restarted(mut self) -> Self {
         self.observed
-            .instances
+            .vmis
             .values_mut()
             .for_each(|i| "second".clone_into(&mut i.meta.uid));
         self
     }
 
     fn off(mut self) -> Self {
-        self.observed.instances.clear();
+        self.observed.vmis.clear();
         self
     }
 
@@ -281,8 +281,8 @@ fn restarted_machine_times_out_without_console() {
 fn unscheduled_machine_does_not_time_out() {
     let mut waiting = machine(WORKER);
     assert_eq!(waiting.phase_after(31), Phase::Failed);
-    for vmi in waiting.observed.instances.values_mut() {
-        vmi.placed = None;
+    for vmi in waiting.observed.vmis.values_mut() {
+        vmi.scheduled_at = None;
         "Scheduling".clone_into(&mut vmi.phase);
     }
     assert_eq!(waiting.phase_after(31), Phase::Creating);

@@ -80,7 +80,7 @@ fn removal_from_etcd_outlasts_failed_probe() {
     observed.etcd = Probe::Unreachable("timed out".to_owned());
     let (plan, _) = world.dry_run_with(&observed);
     assert_eq!(plan.actions, []);
-    assert!(plan.departures.unwrap().contains_key(&removed));
+    assert!(plan.removals.unwrap().contains_key(&removed));
     world.step(Step::DisconnectGuest);
     world.reconcile(ReconcileFault::None);
     world.step(Step::ReconnectGuest);
@@ -431,12 +431,12 @@ fn replaces_stuck_voter_in_two_member_cluster() {
 #[test]
 fn scale_down_keeps_init_machine() {
     let mut world = World::new(11, cluster("prod").control_plane(3).build());
-    run_until(&mut world, |world| !world.observe().instances.is_empty());
+    run_until(&mut world, |world| !world.observe().vmis.is_empty());
     world.step(Step::Scale(1));
     for _ in 0..40 {
         let (plan, _) = world.dry_run();
         let is_removed = |left: &std::collections::BTreeMap<_, _>| left.contains_key("prod-cp-1");
-        assert!(!plan.departures.iter().any(is_removed), "{}", world.log());
+        assert!(!plan.removals.iter().any(is_removed), "{}", world.log());
         world.advance(1);
         world.reconcile(ReconcileFault::None);
     }
@@ -492,7 +492,7 @@ fn deletion_reports_nothing_as_not_yet_created() {
     let mut observed = world.observe();
     observed.etcd = Probe::Unreachable("timed out".to_owned());
     let (plan, _) = world.dry_run_with(&observed);
-    assert!(plan.departures.unwrap().contains_key("prod-cp-4"));
+    assert!(plan.removals.unwrap().contains_key("prod-cp-4"));
 })]
 fn finishes_the_removal_of_a_member_that_has_no_node_yet(#[case] disturb: fn(&mut World)) {
     let mut had_no_node = false;
@@ -527,7 +527,7 @@ fn does_not_migrate_a_machine_that_has_just_restarted() {
     world.step(Step::Rebalance(0));
     let migrated = |plan: &guestcluster_planner::model::action::Plan| {
         let mut actions = plan.actions.iter();
-        actions.find_map(|action| action.needs_same_instance().map(str::to_owned))
+        actions.find_map(|action| action.needs_same_vmi().map(str::to_owned))
     };
     let machine = (0..MAX_TICKS).find_map(|_| {
         world.advance(1);

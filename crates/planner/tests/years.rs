@@ -136,11 +136,7 @@ impl Guest {
             plan.actions.is_empty()
                 && world.is_ready()
                 && !world.is_true(ConditionType::Reconciling)
-                && world
-                    .observe()
-                    .instances
-                    .values()
-                    .all(|vmi| !vmi.meta.deleting)
+                && world.observe().vmis.values().all(|vmi| !vmi.meta.deleting)
         });
         ensure(
             world,
@@ -249,10 +245,10 @@ fn simulate(seed: u64, length: i64) {
             *seen.entry((guest.name, guest.run(world))).or_default() += 1;
             if drained < 4 {
                 let observed = world.observe();
-                let mut hosts = observed.instances.values().flat_map(|vmi| &vmi.host);
+                let mut hosts = observed.vmis.values().flat_map(|vmi| &vmi.host);
                 ensure(
                     world,
-                    hosts.all(|host| !observed.infra.emptied.contains_key(host)),
+                    hosts.all(|host| !observed.infra.draining_hosts.contains_key(host)),
                     "a host drain waited",
                 );
                 world.step(Step::EndMaintenance(drained));

@@ -145,8 +145,8 @@ pub fn guest_infra(hosts: u32) -> Infra {
     let cidr = |text: &str| text.parse().into_iter().collect();
     Infra {
         namespace_for_guests: true,
-        pod_ranges: cidr("10.77.0.0/16"),
-        service_ranges: cidr("10.98.0.0/16"),
+        pod_cidrs: cidr("10.77.0.0/16"),
+        service_cidrs: cidr("10.98.0.0/16"),
         kubevirt: Some("v1.8.4".to_owned()),
         storage_classes: ["standard".to_owned()].into(),
         default_storage_class: Some("standard".to_owned()),
@@ -181,7 +181,7 @@ fn host(number: u32) -> Host {
 
 /// Cordons a machine's host and marks its VMI, as `kubectl drain` does.
 pub fn evict(observed: &mut guestcluster_planner::model::observed::Observed, machine: &str) {
-    if let Some(vmi) = observed.instances.get_mut(machine) {
+    if let Some(vmi) = observed.vmis.get_mut(machine) {
         vmi.evicted_from.clone_from(&vmi.host);
         for host in &mut observed.infra.hosts {
             host.unschedulable |= vmi.host.as_ref() == Some(&host.name);

@@ -46,7 +46,7 @@ impl Guest {
             }
         } else {
             Secrets::Worker {
-                authority: self.pki.kubernetes.certificate(),
+                ca: self.pki.kubernetes.certificate(),
                 token,
             }
         }

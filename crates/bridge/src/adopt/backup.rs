@@ -72,14 +72,14 @@ impl Backup {
             (kind, Probe::Known(objects.cloned().collect()))
         };
         Observed {
-            image_namespace_labels: Probe::NotAsked,
+            image_namespace_labels: Probe::NotProbed,
             namespace: self.namespace.clone(),
             name: self.name.clone(),
             objects: Kind::ALL.map(of_kind).into(),
             secrets: Probe::Known(self.secrets.clone()),
             namespace_labels: Probe::Known(self.namespace_labels.clone()),
             guest: Probe::Known(self.guest.clone()),
-            copy: Probe::Known(None),
+            backup: Probe::Known(None),
         }
     }
 

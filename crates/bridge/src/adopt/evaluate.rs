@@ -66,7 +66,7 @@ pub(super) fn without_adoption_changes(observed: &Observed) -> Observed {
     let mut observed = observed.clone();
     let has_started = observed.backup().is_some();
     if has_started {
-        observed.copy = Probe::Known(None);
+        observed.backup = Probe::Known(None);
     }
     for (kind, objects) in &mut observed.objects {
         let Probe::Known(objects) = objects else {

@@ -187,7 +187,7 @@ pub struct Observed {
     /// The guest's state, read with its kubeconfig Secret.
     pub guest: Probe<Guest>,
     /// The backup, if an adoption has started.
-    pub copy: Probe<Option<Backup>>,
+    pub backup: Probe<Option<Backup>>,
 }
 
 /// A Cluster with every object that an adoption changes or deletes.
@@ -221,7 +221,7 @@ impl Backup {
 impl Observed {
     /// Returns the backup, if it exists and was readable.
     pub fn backup(&self) -> Option<&Backup> {
-        self.copy.known()?.as_ref()
+        self.backup.known()?.as_ref()
     }
 
     /// Yields each unreadable resource with the error.
@@ -237,7 +237,7 @@ impl Observed {
             ("Secrets".to_owned(), probe_error(&self.secrets)),
             (
                 Backup::secret(&self.name).to_string(),
-                probe_error(&self.copy),
+                probe_error(&self.backup),
             ),
             (
                 format!("Namespace {}", self.namespace),
@@ -337,7 +337,7 @@ pub(super) fn probe_error<T>(probe: &Probe<T>) -> Option<&str> {
     match probe {
         Probe::Known(_) => None,
         Probe::Unreachable(reason) => Some(reason),
-        Probe::NotAsked => Some(NOT_QUERIED),
+        Probe::NotProbed => Some(NOT_QUERIED),
     }
 }
 

@@ -46,7 +46,7 @@ pub(super) fn run(input: &Input<'_>) -> Verdict {
     let mut verdict = Verdict::default();
     compatibility::readable(input, &mut verdict);
     // Without the backup, objects deleted by a takeover would be reported as missing.
-    if input.observed.copy.known().is_none() {
+    if input.observed.backup.known().is_none() {
         return verdict;
     }
     for check in CHECKS {

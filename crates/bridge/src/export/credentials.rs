@@ -30,7 +30,7 @@ pub(super) fn ca_secrets(desired: &Desired, stored: &[Secret]) -> Result<Vec<Sec
         let mut data = data.unwrap_or_default();
         data.retain(|key, _| ["tls.crt", "tls.key"].contains(&key.as_str()));
         if data.len() < 2 {
-            return Err(ExportError::MissingAuthority(name));
+            return Err(ExportError::MissingCa(name));
         }
         let mut copy = Secret {
             type_: Some(capi::SECRET_TYPE.to_owned()),

@@ -142,7 +142,7 @@ fn cluster(
     if let Some(repository) = &desired.image_repository {
         document["imageRepository"] = json!(repository);
     }
-    let days = desired.certificate_life.as_hours() / 24;
+    let days = desired.certificate_validity.as_hours() / 24;
     if (1..=MAX_CERTIFICATE_DAYS).contains(&days) {
         document["certificateValidityPeriodDays"] = json!(days);
     }

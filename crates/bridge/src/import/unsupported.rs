@@ -43,7 +43,7 @@ pub(super) fn find(given: &[Value], cluster: &GuestCluster) -> Vec<Unread> {
         } else {
             ApiVersion::V1Beta2
         },
-        authorities: None,
+        cas: None,
     };
     let reexported = match export(cluster, &options) {
         Ok(export) => export.objects,

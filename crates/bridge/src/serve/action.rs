@@ -211,7 +211,7 @@ pub struct Plan {
     /// New KubevirtMachine statuses by name. Others are left unchanged.
     pub machines: BTreeMap<String, KubevirtMachineStatus>,
     /// The requeue time.
-    pub look_again: Option<Timestamp>,
+    pub requeue_at: Option<Timestamp>,
 }
 
 impl Plan {
@@ -223,7 +223,7 @@ impl Plan {
             repeated if repeated == before => Some(now + RETRY_BACKOFF),
             _ => Some(now),
         };
-        after_actions.into_iter().chain(self.look_again).min()
+        after_actions.into_iter().chain(self.requeue_at).min()
     }
 
     /// Schedules the retry of a rejected write, and returns whether it is still too early.
@@ -235,6 +235,6 @@ impl Plan {
 
     /// Requests a requeue. The earliest request wins.
     pub(super) fn requeue_at(&mut self, at: Timestamp) {
-        self.look_again = Some(self.look_again.map_or(at, |other| other.min(at)));
+        self.requeue_at = Some(self.requeue_at.map_or(at, |other| other.min(at)));
     }
 }

@@ -40,7 +40,7 @@ pub(super) fn changes_on_restart(machine: &Machine) -> bool {
 
 /// Reads the VMI, because KubeVirt applies its default binding if the template has no interfaces.
 fn is_masqueraded(machine: &Machine) -> bool {
-    let vmi = machine.instance.as_ref();
+    let vmi = machine.vmi.as_ref();
     let first = vmi.and_then(|vmi| vmi.spec.domain.devices.interfaces.first());
     first.is_some_and(|first| first.masquerade.is_some())
 }
@@ -88,7 +88,7 @@ pub(super) fn changed(machine: &Machine) -> Option<(IpAddr, IpAddr)> {
 /// Returns the IP to record for a joined machine. Without a VMI the binding is unknown, so the
 /// record is kept.
 pub(super) fn to_record(observed: &Observed, machine: &Machine, now: Timestamp) -> Option<IpAddr> {
-    if machine.instance.is_none() || !changes_on_restart(machine) {
+    if machine.vmi.is_none() || !changes_on_restart(machine) {
         return recorded(machine);
     }
     match changed(machine) {
@@ -122,7 +122,7 @@ fn recorded(machine: &Machine) -> Option<IpAddr> {
 /// Returns the IPs of the first interface, which kubeadm uses.
 fn current(machine: &Machine) -> impl Iterator<Item = IpAddr> {
     let name = first_interface(machine).and_then(Value::as_str);
-    let mut interfaces = machine.instance.iter().flat_map(attached);
+    let mut interfaces = machine.vmi.iter().flat_map(attached);
     let first = interfaces.find(|interface| name.is_none() || interface.name.as_deref() == name);
     first.into_iter().flat_map(interface_ips)
 }

@@ -35,7 +35,7 @@ pub(super) fn plan(observed: &Observed, now: Timestamp, plan: &mut Plan) {
 fn has_incompatible_zones(observed: &Observed, infra: &KubevirtCluster) -> bool {
     let status = infra.status.as_ref();
     let zones = status.and_then(|status| status.failure_domains.as_ref());
-    zones.is_some_and(|zones| match observed.dialect {
+    zones.is_some_and(|zones| match observed.schema {
         Schema::V1Beta1 => !zones.is_object(),
         Schema::V1Beta2 => !zones.is_array(),
     })
@@ -51,11 +51,11 @@ fn reconcile(observed: &Observed, infra: &KubevirtCluster, now: Timestamp, plan:
         pause(observed, infra, now, plan);
         return;
     }
-    if let Infra::Unknown(reason) = &observed.place {
+    if let Infra::Unknown(reason) = &observed.infra_cluster {
         let mut status = infra.status.clone().unwrap_or_default();
         let (before, generation) = (&status.conditions, infra.metadata.generation);
         status.conditions =
-            condition::infra_unreachable(observed.dialect, before, generation, reason, now);
+            condition::infra_unreachable(observed.schema, before, generation, reason, now);
         plan.cluster = Some(status);
         return;
     }
@@ -73,7 +73,7 @@ fn reconcile(observed: &Observed, infra: &KubevirtCluster, now: Timestamp, plan:
     }
     let fault = endpoint::plan(observed, infra, plan).err();
     // No watch event fires when a name conflict or rejection clears.
-    if fault.is_some() && (observed.namesake.is_some() || observed.refused.is_some()) {
+    if fault.is_some() && (observed.conflicting_cluster.is_some() || observed.refused.is_some()) {
         plan.requeue_at(now + RETRY_BACKOFF);
     }
     let verdict = fault.unwrap_or(Verdict::holds());
@@ -105,7 +105,7 @@ fn reconcile_delete(observed: &Observed, infra: &KubevirtCluster, now: Timestamp
 /// Sets only the `Paused` condition, if the schema supports it.
 fn pause(observed: &Observed, infra: &KubevirtCluster, now: Timestamp, plan: &mut Plan) {
     let mut status = infra.status.clone().unwrap_or_default();
-    if observed.dialect == Schema::V1Beta2 {
+    if observed.schema == Schema::V1Beta2 {
         let (before, generation) = (&status.conditions, infra.metadata.generation);
         status.conditions = condition::paused(before, generation, now);
         plan.cluster = Some(status);
@@ -119,7 +119,7 @@ pub(super) fn own_service(observed: &Observed) -> Option<&SlimService> {
         let namespace = service.labels().get(labels::NAMESPACE);
         let name = service.labels().get(labels::CAPI_CLUSTER);
         name == Some(&observed.name)
-            && namespace.map_or(observed.namesake.is_none(), |named| {
+            && namespace.map_or(observed.conflicting_cluster.is_none(), |named| {
                 *named == observed.namespace
             })
     })
@@ -134,14 +134,14 @@ fn set_status(
 ) {
     let mut status = infra.status.clone().unwrap_or_default();
     let (before, generation) = (&status.conditions, infra.metadata.generation);
-    let mut conditions = Conditions::from_previous(observed.dialect, before, generation, now);
+    let mut conditions = Conditions::from_previous(observed.schema, before, generation, now);
     conditions.set(ENDPOINT, verdict);
     conditions.set(PLACEMENT, &placement(observed));
     conditions.set_neutral("Paused", false, "NotPaused", "");
     status.conditions = conditions.finish(&[verdict]);
     // Cluster API expects `ready` to stay true. The condition reports a lost Service.
     status.ready |= verdict.fault.is_none();
-    if observed.dialect == Schema::V1Beta2 {
+    if observed.schema == Schema::V1Beta2 {
         status.initialization = Some(Initialization {
             provisioned: status.ready,
         });
@@ -178,12 +178,12 @@ fn failure_domains(observed: &Observed, infra: &KubevirtCluster) -> Option<Value
         chosen.is_none_or(|all| all.split(',').any(|name| name.trim() == zone.as_str()))
     };
     let zones: Vec<_> = observed.zones.iter().filter(is_chosen).collect();
-    if zones.len() < 2 || observed.contract != observed.dialect {
+    if zones.len() < 2 || observed.contract != observed.schema {
         return None;
     }
     let entry = |zone: &String| (zone.clone(), json!({ "controlPlane": true }));
     let item = |zone: &String| json!({ "name": zone, "controlPlane": true });
-    Some(match observed.dialect {
+    Some(match observed.schema {
         Schema::V1Beta1 => Value::Object(zones.into_iter().map(entry).collect()),
         Schema::V1Beta2 => Value::Array(zones.into_iter().map(item).collect()),
     })

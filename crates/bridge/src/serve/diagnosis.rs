@@ -17,7 +17,7 @@ pub const DISK_POLL: SignedDuration = SignedDuration::from_secs(20);
 /// Returns why the VM cannot recover: a user marked it as failed, it lost its ephemeral disk, or
 /// its run strategy will not restart it.
 pub(super) fn terminal_failure(machine: &Machine, vm: &VirtualMachine) -> Option<String> {
-    let vmi = machine.instance.as_ref()?;
+    let vmi = machine.vmi.as_ref()?;
     let declared = vm
         .labels()
         .get(capi::TERMINAL)

@@ -26,7 +26,7 @@ pub(super) fn is_ephemeral(machine: &Machine) -> bool {
 /// Returns whether a joined machine has restarted from an ephemeral disk.
 pub(super) fn is_lost(machine: &Machine) -> bool {
     let joined = recorded_join(machine).map(|join| join.vmi);
-    let current = machine.instance.as_ref();
+    let current = machine.vmi.as_ref();
     let current = current.and_then(|vmi| vmi.metadata.uid.as_deref());
     // Machines created by CAPK have no join record.
     matches!((joined, current), (Some(joined), Some(current)) if joined != current)

@@ -198,7 +198,7 @@ fn validate(observed: &Observed, infra: &KubevirtCluster) -> Result<(), Verdict>
             observed.name
         ));
     }
-    let conflicting = observed.namesake.as_ref();
+    let conflicting = observed.conflicting_cluster.as_ref();
     if let Some(conflicting) = conflicting.filter(|other| !wins_name_conflict(observed, other)) {
         return invalid(format!(
             "Cluster {conflicting} already uses Service {name} in the same namespace: use another \
@@ -295,7 +295,7 @@ fn service(observed: &Observed, infra: &KubevirtCluster) -> Value {
     }
     let mut metadata = json!({
         "name": capi::endpoint_service(&observed.name),
-        "namespace": service_namespace(observed.place.namespace(&observed.namespace), infra),
+        "namespace": service_namespace(observed.infra_cluster.namespace(&observed.namespace), infra),
         "labels": all_labels,
     });
     if let Some(annotations) = annotations {

@@ -73,15 +73,15 @@ pub fn eviction_status(status: &KubevirtMachineStatus) -> EvictionStatus {
     let Some(condition) = find(&status.conditions, HOST_LEFT) else {
         // A failed machine is never evicted.
         let failure = status.failure_message.clone();
-        return failure.map_or(EvictionStatus::Nothing, EvictionStatus::Stays);
+        return failure.map_or(EvictionStatus::NotStarted, EvictionStatus::Blocked);
     };
     let text = |key: &str| condition[key].as_str().unwrap_or_default();
     let message = text("message").to_owned();
     match text("reason") {
-        IN_PROGRESS | NEEDS_REPLACEMENT => EvictionStatus::Waits(message),
-        BLOCKED => EvictionStatus::Stays(message),
+        IN_PROGRESS | NEEDS_REPLACEMENT => EvictionStatus::Waiting(message),
+        BLOCKED => EvictionStatus::Blocked(message),
         QUEUED => EvictionStatus::Queued(message),
-        _ => EvictionStatus::Nothing,
+        _ => EvictionStatus::NotStarted,
     }
 }
 

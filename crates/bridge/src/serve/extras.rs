@@ -36,6 +36,6 @@ pub(super) fn reconcile_delete(
             let message = format!("cannot list extra resources: {reason}");
             deleting(Severity::Warning, message)
         }
-        Probe::NotAsked => deleting(Severity::Info, "listing extra resources".to_owned()),
+        Probe::NotProbed => deleting(Severity::Info, "listing extra resources".to_owned()),
     }
 }

@@ -21,7 +21,7 @@ pub(super) enum HostCapacity {
 /// regardless of capacity.
 pub(super) fn check(observed: &Observed, machine: &Machine) -> HostCapacity {
     let host = machine.host().filter(|_| !machine.is_evicted());
-    let Some((policy, analysis)) = host.and_then(|host| observed.emptied.get(host)) else {
+    let Some((policy, analysis)) = host.and_then(|host| observed.draining_hosts.get(host)) else {
         return HostCapacity::Sufficient;
     };
     let is_redundant =
@@ -29,9 +29,9 @@ pub(super) fn check(observed: &Observed, machine: &Machine) -> HostCapacity {
     let name = format!("{}/{}", machine.vm_namespace(), machine.name());
     match analysis {
         _ if may_evict_without_host(*policy, is_redundant) => HostCapacity::Sufficient,
-        Feasibility::Short { homeless, why, .. } if homeless.contains(&name) => {
+        Feasibility::Short { unplaced, why, .. } if unplaced.contains(&name) => {
             // The explanation is about the first machine, which may be another tenant's.
-            let is_own = homeless
+            let is_own = unplaced
                 .first()
                 .is_some_and(|first| same_namespace(first, &name));
             HostCapacity::Insufficient(if is_own {
@@ -41,9 +41,9 @@ pub(super) fn check(observed: &Observed, machine: &Machine) -> HostCapacity {
             })
         }
         Feasibility::Fits | Feasibility::Short { .. } => HostCapacity::Sufficient,
-        Feasibility::NotAsked => HostCapacity::Pending,
-        Feasibility::NotKnown if *policy == CapacityPolicy::Warn => HostCapacity::Sufficient,
-        Feasibility::NotKnown => HostCapacity::Insufficient(
+        Feasibility::NotAnalyzed => HostCapacity::Pending,
+        Feasibility::Inconclusive if *policy == CapacityPolicy::Warn => HostCapacity::Sufficient,
+        Feasibility::Inconclusive => HostCapacity::Insufficient(
             "no placement was found for all machines on the host".to_owned(),
         ),
     }

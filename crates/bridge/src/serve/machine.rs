@@ -27,7 +27,7 @@ pub(super) fn plan(observed: &Observed, machine: &Machine, now: Timestamp, plan:
         pause(observed, machine, now, plan);
         return;
     }
-    if let Infra::Unknown(message) = &machine.place {
+    if let Infra::Unknown(message) = &machine.infra_cluster {
         if has_finalizer || !machine.is_deleting() {
             infra_unreachable(observed, machine, message, now, plan);
         }
@@ -82,7 +82,7 @@ fn reconcile_delete(
         let message = format!("cannot delete the VM: {}", refused.why);
         return Some(Verdict::fails("Deleting", Severity::Error, message));
     }
-    if machine.instance.is_some() && machine.vm.is_none() {
+    if machine.vmi.is_some() && machine.vm.is_none() {
         return deleting("the VMI is shutting down".to_owned());
     }
     plan.actions.extend(secret::delete(observed, machine));
@@ -112,7 +112,7 @@ fn initialize(observed: &Observed, machine: &Machine, plan: &mut Plan) {
 fn inherit_infra_secret(observed: &Observed, machine: &Machine) -> Option<Action> {
     let spec = &machine.object.spec;
     let is_placed = machine.vm.is_some()
-        || machine.instance.is_some()
+        || machine.vmi.is_some()
         || spec.provider_id.is_some()
         || spec.infra_cluster_secret_ref.is_some();
     let infra = observed.infra.as_ref().filter(|_| !is_placed)?;
@@ -124,7 +124,7 @@ fn inherit_infra_secret(observed: &Observed, machine: &Machine) -> Option<Action
 }
 
 fn pause(observed: &Observed, machine: &Machine, now: Timestamp, plan: &mut Plan) {
-    if observed.dialect != Schema::V1Beta2 {
+    if observed.schema != Schema::V1Beta2 {
         return;
     }
     let mut status = machine.object.status.clone().unwrap_or_default();
@@ -144,7 +144,7 @@ fn infra_unreachable(
     let mut status = machine.object.status.clone().unwrap_or_default();
     let (before, generation) = (&status.conditions, machine.object.metadata.generation);
     status.conditions =
-        condition::infra_unreachable(observed.dialect, before, generation, message, now);
+        condition::infra_unreachable(observed.schema, before, generation, message, now);
     plan.machines.insert(machine.name().to_owned(), status);
 }
 
@@ -171,7 +171,7 @@ fn reconcile_normal(
     if let Some(failure) = diagnosis::terminal_failure(machine, vm) {
         return Report::failed(&failure);
     }
-    let vmi = machine.instance.as_ref().filter(|i| is_started(machine, i));
+    let vmi = machine.vmi.as_ref().filter(|i| is_started(machine, i));
     secret::scrub(observed, machine, vmi, now, plan);
     secret::restore(observed, machine, now, plan);
     if let Some(vmi) = vmi {
@@ -182,7 +182,7 @@ fn reconcile_normal(
     }
     let stopped = Report::not_running(diagnosis::why_not_running(machine, vm));
     // Unready machines are evicted too.
-    let existing = machine.instance.as_ref();
+    let existing = machine.vmi.as_ref();
     let Some(vmi) = existing.filter(|_| eviction::needs_eviction(observed, machine)) else {
         return stopped;
     };
@@ -230,7 +230,7 @@ fn create(observed: &Observed, machine: &Machine, now: Timestamp, plan: &mut Pla
              remediate it";
         return Report::failed(message);
     }
-    if machine.instance.is_some() {
+    if machine.vmi.is_some() {
         let message = "a VMI with the same name is still shutting down";
         return Report::not_running(Verdict::fails("VMNotReady", Severity::Info, message));
     }

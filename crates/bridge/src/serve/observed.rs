@@ -47,7 +47,7 @@ pub enum Infra {
 #[derive(Clone, Debug, Default)]
 pub struct Observed {
     /// The schema in which statuses are written.
-    pub dialect: Schema,
+    pub schema: Schema,
     /// The contract in the CRD labels, by which Cluster API reads statuses. On CAPK's main branch
     /// it lags behind the schema.
     pub contract: Schema,
@@ -60,13 +60,13 @@ pub struct Observed {
     /// The KubevirtCluster; `None` if missing or another provider is used.
     pub infra: Option<KubevirtCluster>,
     /// The cluster that hosts the Service.
-    pub place: Infra,
+    pub infra_cluster: Infra,
     /// Machines by KubevirtMachine name.
     pub machines: BTreeMap<String, Machine>,
     /// The Service with the endpoint's name and namespace, whoever owns it.
     pub service: Option<SlimService>,
     /// Another Cluster (`namespace/name`) that would use the same Service.
-    pub namesake: Option<String>,
+    pub conflicting_cluster: Option<String>,
     /// The last rejection of a write to the Service.
     pub refused: Option<Refusal>,
     /// Errors of other writes that keep failing, by [`Action::id`](super::Action::id).
@@ -78,7 +78,7 @@ pub struct Observed {
     /// Zones with an eligible host.
     pub zones: BTreeSet<String>,
     /// Hosts being drained by a HostMaintenance, with its capacity policy and analysis.
-    pub emptied: BTreeMap<String, (CapacityPolicy, Feasibility)>,
+    pub draining_hosts: BTreeMap<String, (CapacityPolicy, Feasibility)>,
     /// Those hosts whose `forceAfterSeconds` has elapsed.
     pub forced: BTreeSet<String>,
     /// The guest's state.
@@ -95,11 +95,11 @@ pub struct Machine {
     /// The owning Machine, if it exists.
     pub owner: Option<capi::Machine>,
     /// The cluster that runs the VM.
-    pub place: Infra,
+    pub infra_cluster: Infra,
     /// The VM with the machine's name, whoever owns it.
     pub vm: Option<VirtualMachine>,
     /// The VMI.
-    pub instance: Option<VirtualMachineInstance>,
+    pub vmi: Option<VirtualMachineInstance>,
     /// What evicts the VMI. Not known in an external cluster, where every eviction counts as a drain.
     pub eviction: Option<Eviction>,
     /// The launcher Pod.
@@ -296,7 +296,7 @@ impl Machine {
         let template = self.object.spec.virtual_machine_template.metadata.as_ref();
         let configured = template.and_then(|meta| meta.namespace.as_deref());
         let own = self.object.metadata.namespace.as_deref();
-        configured.unwrap_or_else(|| self.place.namespace(own.unwrap_or_default()))
+        configured.unwrap_or_else(|| self.infra_cluster.namespace(own.unwrap_or_default()))
     }
 
     /// Returns the machine's role.
@@ -340,7 +340,7 @@ impl Machine {
     }
 
     pub(super) fn vmi_status(&self) -> Option<&VirtualMachineInstanceStatus> {
-        self.instance.as_ref()?.status.as_ref()
+        self.vmi.as_ref()?.status.as_ref()
     }
 
     pub(super) fn host(&self) -> Option<&str> {
@@ -349,7 +349,7 @@ impl Machine {
 
     /// Prefers the VMI, because only it shows KubeVirt's cluster-wide default.
     pub(super) fn eviction_strategy(&self) -> Option<&str> {
-        let effective = self.instance.as_ref()?.spec.eviction_strategy.as_deref();
+        let effective = self.vmi.as_ref()?.spec.eviction_strategy.as_deref();
         let spec = &self.object.spec.virtual_machine_template.spec;
         effective.or_else(|| spec.pointer("/template/spec/evictionStrategy")?.as_str())
     }

@@ -26,7 +26,7 @@ fn pause(machine: &Machine) -> Option<Pause> {
 
 /// Returns why the VM is paused.
 pub(super) fn verdict(machine: &Machine) -> Option<Verdict> {
-    let (name, namespace) = (machine.name(), machine.instance.as_ref()?.namespace()?);
+    let (name, namespace) = (machine.name(), machine.vmi.as_ref()?.namespace()?);
     Some(match pause(machine)? {
         Pause::User => Verdict::fails(
             "VMPaused",

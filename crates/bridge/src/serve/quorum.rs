@@ -89,7 +89,7 @@ pub(super) fn is_being_removed(machine: &Machine) -> bool {
 }
 
 fn has_just_started(machine: &Machine, now: Timestamp) -> bool {
-    let vmi = machine.instance.as_ref();
+    let vmi = machine.vmi.as_ref();
     let created = vmi.and_then(|vmi| vmi.metadata.creation_timestamp.as_ref());
     created.is_some_and(|created| now.duration_since(created.0) < STALE_ENDPOINT_TTL)
 }

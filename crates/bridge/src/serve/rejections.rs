@@ -40,7 +40,7 @@ pub(super) fn report(observed: &Observed, now: Timestamp, plan: &mut Plan) {
         // The stored condition supplies the transition time, and is then replaced.
         planned.extend(find(&stored, WRITES_ACCEPTED).cloned());
         let mut conditions =
-            Conditions::from_previous(observed.dialect, planned, meta.generation, now);
+            Conditions::from_previous(observed.schema, planned, meta.generation, now);
         conditions.set(
             WRITES_ACCEPTED,
             &Verdict::fails("WriteRejected", Severity::Error, error),

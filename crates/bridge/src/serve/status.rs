@@ -92,7 +92,7 @@ pub(super) fn set_status(
     let before = machine.object.status.clone().unwrap_or_default();
     let generation = machine.object.metadata.generation;
     let mut conditions =
-        Conditions::from_previous(observed.dialect, &before.conditions, generation, now);
+        Conditions::from_previous(observed.schema, &before.conditions, generation, now);
     conditions.set(PROVISIONED, &report.provisioned);
     let mut verdicts = vec![&report.provisioned];
     if let Some(bootstrapped) = &report.bootstrapped {
@@ -125,7 +125,7 @@ pub(super) fn set_status(
         addresses(machine).filter(|_| !address::is_only_in_status(observed, machine, now));
     let status = KubevirtMachineStatus {
         ready: is_ready,
-        initialization: (observed.dialect == Schema::V1Beta2).then_some(Initialization {
+        initialization: (observed.schema == Schema::V1Beta2).then_some(Initialization {
             provisioned: was_provisioned || is_ready,
         }),
         addresses: current.unwrap_or(before.addresses),
@@ -143,7 +143,7 @@ fn informational(
     machine: &Machine,
     report: &Report,
 ) -> [(&'static str, Option<Verdict>); 5] {
-    let vmi = machine.instance.as_ref();
+    let vmi = machine.vmi.as_ref();
     let running = vmi.filter(|_| report.bootstrapped.is_some());
     let eviction = report.eviction.as_ref().map(EvictionState::verdict);
     let policy = virtual_machine::ignored_policy(machine);
@@ -163,7 +163,7 @@ fn informational(
 /// The addresses of a running machine; `None` while it is off or reports no IP.
 fn addresses(machine: &Machine) -> Option<Vec<MachineAddress>> {
     let vmi = machine
-        .instance
+        .vmi
         .as_ref()
         .filter(|vmi| is_started(machine, vmi))?;
     let address = |type_: &str, address: &str| MachineAddress {

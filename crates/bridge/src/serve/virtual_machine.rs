@@ -92,16 +92,18 @@ pub fn render(observed: &Observed, machine: &Machine, user_data: &str) -> Value 
 
 /// An external infrastructure cluster may lack the class, and would then reject the launcher Pod.
 fn has_default_priority(observed: &Observed, machine: &Machine) -> bool {
-    observed.has_priority_class && machine.is_control_plane() && machine.place == Infra::Here
+    observed.has_priority_class
+        && machine.is_control_plane()
+        && machine.infra_cluster == Infra::Here
 }
 
 /// Reports a control-plane VM without a PriorityClass.
 pub(super) fn preemptible(observed: &Observed, machine: &Machine) -> Option<Verdict> {
     let vmi = machine
-        .instance
+        .vmi
         .as_ref()
         .filter(|_| machine.is_control_plane())?;
-    let advice = match machine.place {
+    let advice = match machine.infra_cluster {
         Infra::Here => observed
             .has_priority_class
             .then_some("roll out the control plane")?,

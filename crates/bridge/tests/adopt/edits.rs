@@ -19,7 +19,7 @@ pub fn edits() -> Vec<(Reason, Edit)> {
             observed.objects.insert(Kind::MachinePool, refused);
         }),
         (Reason::NotRead, |observed| {
-            observed.secrets = Probe::NotAsked;
+            observed.secrets = Probe::NotProbed;
         }),
         (Reason::ClusterClass, |observed| {
             first(observed, Kind::Cluster)["spec"]["topology"] = json!({ "version": "v1.36.3" });

@@ -47,7 +47,7 @@ pub fn healthy_cluster() -> Observed {
         namespace_labels: Probe::Known(BTreeMap::new()),
         image_namespace_labels: Probe::Known(BTreeMap::new()),
         guest: Probe::Known(guest()),
-        copy: Probe::Known(None),
+        backup: Probe::Known(None),
     }
 }
 

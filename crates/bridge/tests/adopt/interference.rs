@@ -75,7 +75,7 @@ fn preflight_runs_until_takeover_is_labelled() {
 #[test]
 fn unreadable_backup_blocks_all_goals() {
     let mut server = server_after(&[Goal::Shadow]);
-    server.observed.copy = Probe::Unreachable("forbidden".to_owned());
+    server.observed.backup = Probe::Unreachable("forbidden".to_owned());
     for goal in [Goal::Shadow, Goal::TakeOver, Goal::Undo] {
         let error = next(&server.observed, goal).unwrap_err();
         assert!(
@@ -89,7 +89,7 @@ fn unreadable_backup_blocks_all_goals() {
 #[test]
 fn unreadable_backup_reports_no_orphans() {
     let mut observed = healthy_cluster();
-    observed.copy = Probe::Unreachable("forbidden".to_owned());
+    observed.backup = Probe::Unreachable("forbidden".to_owned());
     all(&mut observed, Kind::Machine).clear();
     let verdict = adopt(&observed).verdict;
     let reasons: Vec<_> = verdict.reasons.iter().map(|item| item.reason).collect();

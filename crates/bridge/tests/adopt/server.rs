@@ -128,9 +128,9 @@ impl Server {
                 if let Some(packed) = packed.filter(|packed| packed.is_string()) {
                     let packed: k8s_openapi::ByteString =
                         serde_json::from_value(packed.clone()).unwrap();
-                    self.observed.copy = Probe::Known(Some(Backup::unpack(&packed.0).unwrap()));
+                    self.observed.backup = Probe::Known(Some(Backup::unpack(&packed.0).unwrap()));
                 } else if body.is_none() {
-                    self.observed.copy = Probe::Known(None);
+                    self.observed.backup = Probe::Known(None);
                 }
             }
             let secrets = known(&mut self.observed.secrets);

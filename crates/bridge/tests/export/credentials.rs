@@ -16,7 +16,7 @@ const CAS: [&str; 4] = ["prod-ca", "prod-etcd", "prod-proxy", "prod-sa"];
 const fn with_cas(cas: &[Secret]) -> Options<'_> {
     Options {
         api_version: ApiVersion::V1Beta2,
-        authorities: Some(cas),
+        cas: Some(cas),
     }
 }
 
@@ -53,7 +53,7 @@ fn exports_all_cas_only_on_request() {
     }
     assert!(with.unmapped.iter().all(|item| item.field != "authorities"));
     given.pop();
-    let missing = ExportError::MissingAuthority("prod-sa".to_owned());
+    let missing = ExportError::MissingCa("prod-sa".to_owned());
     assert_eq!(export(&guest, &with_cas(&given)).err(), Some(missing));
 }
 

@@ -12,7 +12,7 @@ use super::world::{World, condition};
 /// Restarts a machine with this IP.
 fn restart(world: &mut World, name: &str, address: &str) {
     world.set_serving(name, false);
-    let vmi = world.machine(name).instance.as_mut().unwrap();
+    let vmi = world.machine(name).vmi.as_mut().unwrap();
     vmi.metadata.uid = Some("another".to_owned());
     let interface = &mut vmi.status.as_mut().unwrap().interfaces[0];
     interface.ip_address = Some(address.to_owned());
@@ -113,15 +113,15 @@ fn ignores_harmless_ip_changes() {
     let cases: [(&str, &str, Change); 6] = [
         ("a worker", "c-w-1", |_| ()),
         ("the same address by luck", "c-cp-1", |machine| {
-            let status = machine.instance.as_mut().unwrap().status.as_mut();
+            let status = machine.vmi.as_mut().unwrap().status.as_mut();
             status.unwrap().interfaces[0].ip_addresses = vec!["10.0.0.1".to_owned()];
         }),
         ("no IP yet", "c-cp-1", |machine| {
-            let status = machine.instance.as_mut().unwrap().status.as_mut();
+            let status = machine.vmi.as_mut().unwrap().status.as_mut();
             status.unwrap().interfaces[0].ip_address = Some("fe80::1".to_owned());
         }),
         ("the agent reports only a CNI bridge", "c-cp-1", |machine| {
-            let status = machine.instance.as_mut().unwrap().status.as_mut();
+            let status = machine.vmi.as_mut().unwrap().status.as_mut();
             status.unwrap().interfaces[0].name = None;
         }),
         ("a Multus network", "c-cp-1", |machine| {
@@ -146,7 +146,7 @@ fn ignores_harmless_ip_changes() {
 fn use_masquerade(machine: &mut Machine) {
     let interfaces = json!([{ "name": "default", "masquerade": {} }]);
     let spec = json!({ "domain": { "devices": { "interfaces": interfaces } } });
-    machine.instance.as_mut().unwrap().spec = serde_json::from_value(spec).unwrap();
+    machine.vmi.as_mut().unwrap().spec = serde_json::from_value(spec).unwrap();
 }
 
 #[test]

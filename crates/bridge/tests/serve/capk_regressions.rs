@@ -44,13 +44,13 @@ fn reports_rejected_service() {
 #[test]
 fn first_cluster_wins_service_name() {
     let mut world = World::new(Schema::V1Beta1);
-    world.observed.namesake = Some("another/c".to_owned());
+    world.observed.conflicting_cluster = Some("another/c".to_owned());
     assert!(!kinds(&world.step()).contains(&"ApplyService"));
     assert!(world.cluster_message().contains("another/c"));
-    world.observed.namesake = None;
+    world.observed.conflicting_cluster = None;
     assert_eq!(kinds(&world.step()), ["ApplyService"]);
     world.load_balancer("10.9.9.9");
-    world.observed.namesake = Some("another/c".to_owned());
+    world.observed.conflicting_cluster = Some("another/c".to_owned());
     // The first step sets the endpoint.
     world.step();
     world.step();
@@ -167,7 +167,7 @@ fn reports_restart_from_ephemeral_disk() {
     assert!(world.status("c-w-1").ready);
     for machine in ["c-w-1", "c-w-2"] {
         let machine = world.observed.machines.get_mut(machine).unwrap();
-        machine.instance.as_mut().unwrap().metadata.uid = Some("another".to_owned());
+        machine.vmi.as_mut().unwrap().metadata.uid = Some("another".to_owned());
     }
     world.step();
     let message = world.status("c-w-1").failure_message.unwrap();
@@ -213,7 +213,7 @@ fn uncordons_after_cancelled_eviction() {
     assert_eq!(kinds(&world.step()), ["SetDrain"]);
     assert!(world.node("c-w-1").unschedulable);
     let machine = world.observed.machines.get_mut("c-w-1").unwrap();
-    let status = machine.instance.as_mut().unwrap().status.as_mut().unwrap();
+    let status = machine.vmi.as_mut().unwrap().status.as_mut().unwrap();
     status.evacuation_node_name = None;
     let cancelled = world.step();
     assert!(matches!(

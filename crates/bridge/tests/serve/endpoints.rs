@@ -224,8 +224,12 @@ fn rejects_invalid_service_settings() {
     );
     let external = reported(|world| world.service_type("ExternalName"));
     assert!(external.contains("LoadBalancer"), "{external}");
-    let namesake = reported(|world| world.observed.namesake = Some("another/c".to_owned()));
-    assert!(namesake.contains("another/c"), "{namesake}");
+    let conflicting_cluster =
+        reported(|world| world.observed.conflicting_cluster = Some("another/c".to_owned()));
+    assert!(
+        conflicting_cluster.contains("another/c"),
+        "{conflicting_cluster}"
+    );
 }
 
 #[test]

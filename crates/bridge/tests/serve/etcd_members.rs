@@ -108,7 +108,7 @@ fn ignores_member_being_deleted() {
 fn matches_either_address_family() {
     let mut world = world(3);
     for machine in world.observed.machines.values_mut() {
-        let status = machine.instance.as_mut().unwrap().status.as_mut();
+        let status = machine.vmi.as_mut().unwrap().status.as_mut();
         let interface = &mut status.unwrap().interfaces[0];
         let other = interface.ip_address.replace("fd00::1".to_owned());
         let both = json!({ "ipAddress": "fd00::1", "ipAddresses": ["fd00::1", other] });
@@ -131,13 +131,13 @@ fn warn_policy_evicts_only_redundant_members() {
     let is_evicted = |members| {
         let mut world = world(members);
         let short = Feasibility::Short {
-            homeless: vec!["ns/c-cp-1".to_owned()],
+            unplaced: vec!["ns/c-cp-1".to_owned()],
             why: "4 GiB are missing".to_owned(),
-            cure: None,
+            recommendation: None,
         };
         let maintenance = (CapacityPolicy::Warn, short);
         let host = "host-of-c-cp-1".to_owned();
-        world.observed.emptied.insert(host, maintenance);
+        world.observed.draining_hosts.insert(host, maintenance);
         world.step();
         kinds(&world.step()) == ["SetDrain"]
     };
@@ -202,7 +202,7 @@ fn unreachable_guest_keeps_failure_state() {
     assert_eq!(world.status("c-cp-1").failure_message, None);
     let message = world.message("c-cp-1", "HostLeft");
     assert!(message.contains("etcd health is unknown"), "{message}");
-    world.observed.guest = Probe::NotAsked;
+    world.observed.guest = Probe::NotProbed;
     world.step();
     assert!(world.status("c-cp-1").failure_message.is_some());
     world.observed.guest = unreachable();

@@ -143,7 +143,7 @@ fn host_maintenance_evicts_and_reports_progress() {
     blocked.refused = Some("a budget".to_owned());
     world.pods("c-w-1", vec![blocked]);
     world.step();
-    let EvictionStatus::Waits(message) = reported(&world, "c-w-1") else {
+    let EvictionStatus::Waiting(message) = reported(&world, "c-w-1") else {
         panic!("{:?}", reported(&world, "c-w-1"));
     };
     assert!(message.contains("default/db-0: a budget"), "{message}");
@@ -151,10 +151,10 @@ fn host_maintenance_evicts_and_reports_progress() {
         reported(&world, "c-w-2"),
         EvictionStatus::Queued("waiting for c-w-1 to be evicted first".to_owned())
     );
-    world.observed.emptied.clear();
+    world.observed.draining_hosts.clear();
     assert_eq!(kinds(&world.step()), ["SetDrain"], "cancelled");
     assert!(world.node("c-w-1").drained_since.is_none());
-    assert_eq!(reported(&world, "c-w-1"), EvictionStatus::Nothing);
+    assert_eq!(reported(&world, "c-w-1"), EvictionStatus::NotStarted);
     world.step();
     assert!(!serve::needs_guest_probe(&world.observed), "idle again");
 }
@@ -181,7 +181,7 @@ fn leaves_live_migration_to_kubevirt() {
     let machine = world.observed.machines.get_mut("c-w-1").unwrap();
     let template = &mut machine.object.spec.virtual_machine_template.spec;
     template["template"]["spec"]["evictionStrategy"] = json!("LiveMigrate");
-    let status = machine.instance.as_mut().unwrap().status.as_mut().unwrap();
+    let status = machine.vmi.as_mut().unwrap().status.as_mut().unwrap();
     for condition in &mut status.conditions {
         condition.status = "True".to_owned();
     }
@@ -189,7 +189,7 @@ fn leaves_live_migration_to_kubevirt() {
     assert_eq!(world.step(), []);
     let reported = serve::eviction_status(&world.status("c-w-1"));
     assert!(
-        matches!(&reported, EvictionStatus::Stays(message) if message.contains("kubectl drain")),
+        matches!(&reported, EvictionStatus::Blocked(message) if message.contains("kubectl drain")),
         "{reported:?}"
     );
 }
@@ -200,14 +200,14 @@ fn honours_capacity_policy() {
         let mut world = World::settled(Schema::V1Beta1, 1, 1);
         let maintenance = (policy, analysis);
         let host = "host-of-c-w-1".to_owned();
-        world.observed.emptied.insert(host, maintenance);
+        world.observed.draining_hosts.insert(host, maintenance);
         world.step();
         kinds(&world.step()) == ["SetDrain"]
     };
     let short = || Feasibility::Short {
-        homeless: vec!["ns/c-w-1".to_owned()],
+        unplaced: vec!["ns/c-w-1".to_owned()],
         why: "4 GiB are missing".to_owned(),
-        cure: None,
+        recommendation: None,
     };
     for policy in [CapacityPolicy::Enforce, CapacityPolicy::Warn] {
         assert!(is_evicted(policy, Feasibility::Fits), "{policy:?}");
@@ -215,7 +215,7 @@ fn honours_capacity_policy() {
     }
     for policy in [CapacityPolicy::Enforce, CapacityPolicy::Warn] {
         assert!(
-            !is_evicted(policy, Feasibility::NotAsked),
+            !is_evicted(policy, Feasibility::NotAnalyzed),
             "the analysis is pending"
         );
     }
@@ -230,16 +230,16 @@ fn uncordons_when_capacity_disappears() {
     world.step();
     assert!(world.node("c-w-1").drained_since.is_some());
     let short = Feasibility::Short {
-        homeless: vec!["ns/c-w-1".to_owned()],
+        unplaced: vec!["ns/c-w-1".to_owned()],
         why: "4 GiB are missing".to_owned(),
-        cure: None,
+        recommendation: None,
     };
     drain_host(&mut world, "host-of-c-w-1", short);
     assert_eq!(kinds(&world.step()), ["SetDrain"]);
     assert!(world.node("c-w-1").drained_since.is_none());
     let reported = serve::eviction_status(&world.status("c-w-1"));
     assert!(
-        matches!(&reported, EvictionStatus::Stays(message) if message.contains("4 GiB are missing")),
+        matches!(&reported, EvictionStatus::Blocked(message) if message.contains("4 GiB are missing")),
         "{reported:?}"
     );
 }
@@ -373,7 +373,7 @@ fn reports_failure_as_blocker() {
     world.step();
     let reported = serve::eviction_status(&world.status("c-w-1"));
     assert!(
-        matches!(&reported, EvictionStatus::Stays(message) if message.contains("disk-broken")),
+        matches!(&reported, EvictionStatus::Blocked(message) if message.contains("disk-broken")),
         "{reported:?}"
     );
 }
@@ -385,7 +385,7 @@ fn stays_cordoned_during_shutdown() {
     world.step();
     assert_eq!(kinds(&world.step()), ["SetDrain"]);
     let machine = world.observed.machines.get_mut("c-w-1").unwrap();
-    let vmi = machine.instance.as_mut().unwrap();
+    let vmi = machine.vmi.as_mut().unwrap();
     vmi.metadata.deletion_timestamp = Some(Time(Timestamp::UNIX_EPOCH));
     assert_eq!(world.step(), []);
     assert_eq!(world.reason("c-w-1", "HostLeft"), "Leaving");
@@ -393,7 +393,10 @@ fn stays_cordoned_during_shutdown() {
 
 fn drain_host(world: &mut World, host: &str, analysis: Feasibility) {
     let maintenance = (CapacityPolicy::Enforce, analysis);
-    world.observed.emptied.insert(host.to_owned(), maintenance);
+    world
+        .observed
+        .draining_hosts
+        .insert(host.to_owned(), maintenance);
 }
 
 fn pod(name: &str) -> GuestPod {

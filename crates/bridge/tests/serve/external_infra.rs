@@ -20,7 +20,7 @@ fn secret() -> SecretReference {
 fn use_external_infra(world: &mut World) {
     let infra = world.observed.infra.as_mut().unwrap();
     infra.spec.infra_cluster_secret_ref = Some(secret());
-    world.observed.place = Infra::Elsewhere("machines".to_owned());
+    world.observed.infra_cluster = Infra::Elsewhere("machines".to_owned());
 }
 
 #[test]
@@ -34,7 +34,12 @@ fn machine_inherits_infra_secret() {
     world.step();
     world.set_provisioned();
     world.add_machine("c-w-1", false);
-    world.observed.machines.get_mut("c-w-1").unwrap().place = world.observed.place.clone();
+    world
+        .observed
+        .machines
+        .get_mut("c-w-1")
+        .unwrap()
+        .infra_cluster = world.observed.infra_cluster.clone();
     world.set_bootstrap_data("c-w-1");
     let done = world.step();
     assert_eq!(
@@ -57,12 +62,12 @@ fn unreachable_infra_causes_no_actions() {
     for schema in [Schema::V1Beta1, Schema::V1Beta2] {
         let mut world = World::settled(schema, 1, 2);
         let unreachable = Infra::Unknown("timeout".to_owned());
-        world.observed.place = unreachable.clone();
+        world.observed.infra_cluster = unreachable.clone();
         for (name, machine) in &mut world.observed.machines {
-            machine.place = unreachable.clone();
+            machine.infra_cluster = unreachable.clone();
             // Nothing can be observed.
             machine.vm = None;
-            machine.instance = None;
+            machine.vmi = None;
             assert!(machine.object.status.as_ref().unwrap().ready, "{name}");
         }
         world.delete("c-w-2");

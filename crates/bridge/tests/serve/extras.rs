@@ -40,7 +40,7 @@ fn keeps_finalizer_while_extras_are_unknown() {
     world.observed.extras = Probe::Unreachable("forbidden".to_owned());
     let plan = plan(&world.observed, world.now);
     assert_eq!(plan.actions, []);
-    assert!(plan.look_again.is_some());
+    assert!(plan.requeue_at.is_some());
     let reported = serde_json::to_string(&plan.cluster).unwrap();
     assert!(reported.contains("forbidden"), "{reported}");
 }

@@ -14,7 +14,7 @@ fn force(world: &mut World, machine: &str) {
     world.observed.forced.insert(host.clone());
     world
         .observed
-        .emptied
+        .draining_hosts
         .insert(host, (CapacityPolicy::Enforce, Feasibility::Fits));
 }
 

@@ -165,7 +165,7 @@ fn ignores_guest_created_interfaces() {
     let mut world = World::settled(Schema::V1Beta1, 1, 1);
     let before = world.status("c-w-1").addresses;
     let machine = world.observed.machines.get_mut("c-w-1").unwrap();
-    let status = machine.instance.as_mut().unwrap().status.as_mut().unwrap();
+    let status = machine.vmi.as_mut().unwrap().status.as_mut().unwrap();
     let mut cni_bridge = status.interfaces[0].clone();
     (cni_bridge.name, cni_bridge.ip_address) = (None, Some("10.88.0.1".to_owned()));
     status.interfaces.push(cni_bridge);

@@ -22,7 +22,7 @@ fn local_control_plane_gets_the_class_unless_its_template_has_one() {
         .spec
         .virtual_machine_template
         .spec["template"]["spec"]["priorityClassName"] = json!("gold");
-    world.machine("c-cp-3").place = Infra::Elsewhere("vms".to_owned());
+    world.machine("c-cp-3").infra_cluster = Infra::Elsewhere("vms".to_owned());
     let classes = ["c-cp-1", "c-cp-2", "c-cp-3", "c-w-1"].map(|name| class(&world, name));
     assert_eq!(
         json!(classes),

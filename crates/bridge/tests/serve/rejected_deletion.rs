@@ -34,7 +34,7 @@ fn reports_and_retries_rejected_deletion() {
     assert_eq!(world.step(), []);
     let reported = serve::eviction_status(&world.status("c-w-1"));
     assert!(
-        matches!(&reported, EvictionStatus::Stays(message) if message.contains("protected")),
+        matches!(&reported, EvictionStatus::Blocked(message) if message.contains("protected")),
         "{reported:?}"
     );
     reject_deletion(&mut world, "c-w-1", true);

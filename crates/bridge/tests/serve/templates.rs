@@ -24,7 +24,7 @@ fn worker(spec: Value) -> World {
 fn with_default_strategy(strategy: &str) -> World {
     let mut world = World::settled(Schema::V1Beta1, 1, 1);
     world.template(WORKER)["evictionStrategy"] = Value::Null;
-    let vmi = world.machine(WORKER).instance.as_mut().unwrap();
+    let vmi = world.machine(WORKER).vmi.as_mut().unwrap();
     vmi.spec = read(json!({ "evictionStrategy": strategy }));
     world
 }
@@ -42,7 +42,7 @@ fn a_cluster_wide_live_migrate_strategy_prevents_a_restart() {
     let mut world = with_default_strategy("LiveMigrate");
     world.vmi_status(WORKER).conditions[1].status = "True".to_owned();
     let drained = (CapacityPolicy::Ignore, Feasibility::Fits);
-    world.observed.emptied = [(format!("host-of-{WORKER}"), drained)].into();
+    world.observed.draining_hosts = [(format!("host-of-{WORKER}"), drained)].into();
     world.step();
     assert_eq!(world.step(), []);
     assert_eq!(world.reason(WORKER, "HostLeft"), "Staying");
@@ -110,7 +110,7 @@ fn a_failing_import_is_reported_with_cdis_message() {
             message.ends_with("DataVolume c-w-1-root: the cause"),
             "{message}"
         );
-        assert!(plan(&world.observed, world.now).look_again.is_some());
+        assert!(plan(&world.observed, world.now).requeue_at.is_some());
     }
 }
 

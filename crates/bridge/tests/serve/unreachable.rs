@@ -21,11 +21,11 @@ fn restarted_machine_waits_for_guest() {
     world.step();
     world.start("c-w-1", "host-9");
     make_unreachable(&mut world);
-    let requeue = plan(&world.observed, world.now).look_again.unwrap();
+    let requeue = plan(&world.observed, world.now).requeue_at.unwrap();
     assert!(requeue <= world.now + SignedDuration::from_secs(10));
     world.step();
     assert!(!world.status("c-w-1").ready);
-    world.observed.guest = Probe::NotAsked;
+    world.observed.guest = Probe::NotProbed;
     world.step();
     assert!(world.status("c-w-1").ready);
 }

@@ -35,7 +35,7 @@ fn pool() -> World {
 
 fn start_with_uid(world: &mut World, name: &str, uid: &str) {
     world.start(name, "host");
-    world.machine(name).instance.as_mut().unwrap().metadata.uid = Some(uid.to_owned());
+    world.machine(name).vmi.as_mut().unwrap().metadata.uid = Some(uid.to_owned());
 }
 
 fn secret<'a>(world: &'a mut World, name: &str) -> &'a mut UserData {

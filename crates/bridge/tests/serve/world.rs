@@ -53,7 +53,7 @@ impl World {
         });
         Self {
             observed: Observed {
-                dialect: schema,
+                schema,
                 contract: schema,
                 namespace: "ns".to_owned(),
                 name: "c".to_owned(),
@@ -231,7 +231,7 @@ impl World {
     }
 
     pub fn vmi_status(&mut self, name: &str) -> &mut VirtualMachineInstanceStatus {
-        let vmi = self.machine(name).instance.as_mut().unwrap();
+        let vmi = self.machine(name).vmi.as_mut().unwrap();
         vmi.status.as_mut().unwrap()
     }
 
@@ -315,12 +315,12 @@ impl World {
                 ],
             },
         });
-        self.machine(name).instance = Some(read::<VirtualMachineInstance>(vmi));
+        self.machine(name).vmi = Some(read::<VirtualMachineInstance>(vmi));
     }
 
     pub fn set_started_now(&mut self, name: &str) {
         let now = self.now;
-        let vmi = self.machine(name).instance.as_mut().unwrap();
+        let vmi = self.machine(name).vmi.as_mut().unwrap();
         vmi.metadata.creation_timestamp = Some(Time(now));
     }
 
@@ -401,7 +401,7 @@ impl World {
     }
 
     pub fn remove_vmi(&mut self, name: &str) {
-        self.machine(name).instance = None;
+        self.machine(name).vmi = None;
     }
 
     /// Removes terminating machines without finalizers.
@@ -474,7 +474,7 @@ pub fn condition<S: Serialize>(status: Option<&S>, type_: &str) -> Option<Value>
 }
 
 fn address(machine: &Machine) -> String {
-    let status = machine.instance.as_ref().unwrap().status.as_ref();
+    let status = machine.vmi.as_ref().unwrap().status.as_ref();
     status.unwrap().interfaces[0].ip_address.clone().unwrap()
 }
 

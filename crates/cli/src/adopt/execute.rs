@@ -113,7 +113,7 @@ impl Executor<'_> {
 
     async fn read(&self) -> anyhow::Result<Observed> {
         let observed = read::observe(self.client, self.namespace, self.name).await?;
-        if observed.cluster().is_none() && matches!(observed.copy, Probe::Known(None)) {
+        if observed.cluster().is_none() && matches!(observed.backup, Probe::Known(None)) {
             bail!("{}", not_found_message(self.client, &observed).await);
         }
         Ok(observed)

@@ -32,8 +32,8 @@ pub async fn observe(client: &Client, namespace: &str, name: &str) -> anyhow::Re
             .with_context(|| format!("cannot list {}s", kind.as_str()))?;
         observed.objects.insert(kind, read);
     }
-    observed.copy = backup(client, namespace, name).await?;
-    if observed.cluster().is_none() && matches!(observed.copy, Probe::Known(None)) {
+    observed.backup = backup(client, namespace, name).await?;
+    if observed.cluster().is_none() && matches!(observed.backup, Probe::Known(None)) {
         return Ok(observed);
     }
     let secrets = list(Api::<Secret>::namespaced(client.clone(), namespace), None).await;

@@ -36,7 +36,7 @@ fn backup() -> Backup {
 /// Builds an adoption that has written its backup.
 fn in_progress(is_paused: bool) -> Observed {
     let mut observed = fixture::healthy_cluster();
-    observed.copy = Probe::Known(Some(backup()));
+    observed.backup = Probe::Known(Some(backup()));
     if is_paused {
         let cluster = fixture::first(&mut observed, Kind::Cluster);
         cluster["spec"]["paused"] = json!(true);

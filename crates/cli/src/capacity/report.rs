@@ -148,7 +148,7 @@ pub fn hosts(snapshot: &Snapshot) -> Vec<Host> {
                 .and_then(|result| match result {
                     Feasibility::Fits => Some(true),
                     Feasibility::Short { .. } => Some(false),
-                    Feasibility::NotKnown | Feasibility::NotAsked => None,
+                    Feasibility::Inconclusive | Feasibility::NotAnalyzed => None,
                 }),
         }
     };

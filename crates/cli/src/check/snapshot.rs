@@ -58,8 +58,8 @@ impl Snapshot {
     pub fn settings(&self) -> Settings {
         let operators = self.operators.as_deref().unwrap_or_default();
         Settings {
-            infra_pod_ranges: self.parsed("--infra-pod-cidr="),
-            infra_service_ranges: self.parsed("--infra-service-cidr="),
+            infra_pod_cidrs: self.parsed("--infra-pod-cidr="),
+            infra_service_cidrs: self.parsed("--infra-service-cidr="),
             infra_overlay_ports: self.parsed("--infra-overlay-port="),
             helper_pods: self
                 .parsed::<HelperPods>("--helper-pods=")

@@ -125,7 +125,7 @@ fn machine(
     view: Option<&MachineView<'_>>,
     hosts: Option<&[guestcluster_capacity::Host]>,
 ) -> Machine {
-    let vmi = view.and_then(|view| view.instance);
+    let vmi = view.and_then(|view| view.vmi);
     let disks = view.into_iter().flat_map(|view| &view.disks);
     let name = view.map_or(status.host.as_deref(), MachineView::host);
     Machine {

@@ -52,7 +52,7 @@ pub(super) async fn short_lived(
     let kubeconfig = Kubeconfig {
         cluster,
         server: &facts.server,
-        authority: &facts.authority,
+        ca: &facts.ca,
         credentials: &ClientCredentials {
             certificate: certificate?,
             key,

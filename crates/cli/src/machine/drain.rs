@@ -52,7 +52,7 @@ async fn preview(guest: &Guest, machine: &str, has_successor: bool) -> Result<Dr
     let config = kubeconfig::config(&String::from_utf8(data.unwrap_or_default().0)?);
     let config = config.map_err(|reason| anyhow!("Secret {name} cannot be used: {reason}"))?;
     let api = GuestApi {
-        way: Connection::Client(interactive_client(config)?),
+        connection: Connection::Client(interactive_client(config)?),
         calls: &Writer::new("kubectl-guestcluster", TIMEOUT),
     };
     let preview = api.preview_drain(machine, has_successor).await;

@@ -67,7 +67,7 @@ fn row(link: &Link, notes: Vec<String>, hosts: Option<&BTreeMap<String, &HostNod
         role: link.role.clone(),
         pool: link.pool.clone(),
         vm: link.vm.clone(),
-        instance: link.instance.clone(),
+        instance: link.vmi.clone(),
         pod: link.pod.clone(),
         host: link.host.clone(),
         zone: host.and_then(|host| host.labels().get(labels::ZONE).cloned()),
@@ -81,9 +81,9 @@ fn notes(link: &Link, all: &[Link], hosts: Option<&BTreeMap<String, &HostNode>>)
     let mut notes = Vec::new();
     match &link.state {
         State::Off => notes.push("off".to_owned()),
-        State::Waits => notes.push("no host".to_owned()),
-        State::MovesTo(host) => notes.push(format!("migrates to {host}")),
-        State::Runs => {}
+        State::Pending => notes.push("no host".to_owned()),
+        State::MigratingTo(host) => notes.push(format!("migrates to {host}")),
+        State::Running => {}
     }
     if link.vm.is_none() {
         notes.push("its VM is gone".to_owned());

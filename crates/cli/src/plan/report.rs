@@ -44,11 +44,11 @@ impl NPlusOne {
     pub fn new(guest: &str, before: &Analysis, after: &Analysis) -> Self {
         let passes = |analysis: &Analysis, guest: &str| {
             let result = analysis.guests.get(guest)?;
-            let is_known = result.not_known.is_empty()
+            let is_known = result.inconclusive.is_empty()
                 && result
                     .zones
                     .iter()
-                    .all(|zones| zones.count > 0 && zones.not_known.is_empty());
+                    .all(|zones| zones.count > 0 && zones.inconclusive.is_empty());
             if worst(result).is_some() {
                 Some(false)
             } else {
@@ -111,9 +111,9 @@ fn worst(guest: &GuestAnalysis) -> Option<String> {
         .or_else(zone)?;
     Some(shortfall_message(
         &lost,
-        &loss.homeless,
+        &loss.unplaced,
         &loss.why,
-        loss.cure.as_deref(),
+        loss.recommendation.as_deref(),
     ))
 }
 

@@ -107,7 +107,7 @@ async fn start_guest(dir: &Path) -> (Server, String) {
     let shared = Kubeconfig {
         cluster: "g",
         server: url,
-        authority: ca.certificate(),
+        ca: ca.certificate(),
         credentials: &ca
             .issue_client_in(Some("admins"), ClientProfile::Admin, validity)
             .unwrap(),

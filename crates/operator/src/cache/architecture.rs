@@ -19,8 +19,8 @@ const LABEL: &str = "kubernetes.io/arch";
 pub(crate) fn select_for_guest(stores: &Stores, desired: &mut Desired) {
     let identity = &desired.identity;
     let key = NamespacedName::new(&identity.namespace, &identity.name);
-    let holdings = allocations(stores, &key, &identity.uid);
-    let running = holdings
+    let allocations = allocations(stores, &key, &identity.uid);
+    let running = allocations
         .iter()
         .find_map(|holding| of_host(stores, &holding.host));
     let architecture = running.or_else(|| {

@@ -48,11 +48,11 @@ pub struct MachineView {
     /// The VirtualMachine.
     pub vm: Option<Arc<VirtualMachine>>,
     /// The VMI.
-    pub instance: Option<Arc<VirtualMachineInstance>>,
+    pub vmi: Option<Arc<VirtualMachineInstance>>,
     /// `control-plane` or `worker`.
     pub role: String,
     /// Eviction progress, from the machine's status.
-    pub word: EvictionStatus,
+    pub eviction: EvictionStatus,
 }
 
 impl CapiMachines {
@@ -112,18 +112,18 @@ impl CapiMachines {
         let is_paused = cluster.is_some_and(|cluster| cluster.spec.paused)
             || machine.object.annotations().contains_key(names::PAUSED);
         let drain_status = if let Some(reason) = caches.capk.blocker() {
-            EvictionStatus::Stays(reason)
+            EvictionStatus::Blocked(reason)
         } else if is_paused {
-            EvictionStatus::Stays("its Cluster or its KubevirtMachine is paused".to_owned())
+            EvictionStatus::Blocked("its Cluster or its KubevirtMachine is paused".to_owned())
         } else {
             let status = machine.object.status.as_ref();
             status.map(serve::eviction_status).unwrap_or_default()
         };
         Some(MachineView {
             vm: caches.vms.get(&key),
-            instance: caches.vmis.get(&key),
+            vmi: caches.vmis.get(&key),
             role: machine.role().as_str().to_owned(),
-            word: drain_status,
+            eviction: drain_status,
         })
     }
 
@@ -152,7 +152,7 @@ impl CapiMachines {
             let vmi = caches
                 .vmis
                 .get(&NamespacedName::new(machine.vm_namespace(), &name));
-            machine.instance = vmi.map(Arc::unwrap_or_clone);
+            machine.vmi = vmi.map(Arc::unwrap_or_clone);
             let mut requirements = placement_requirements(&serve::placement(&machine));
             requirements.shared_cpu = serve::shares_cpus(&machine);
             let guest = cluster.to_string();
@@ -193,7 +193,7 @@ impl CapiMachines {
             };
             let key = NamespacedName::new(machine.vm_namespace(), &name);
             machine.vm = caches.vms.get(&key).map(Arc::unwrap_or_clone);
-            machine.instance = caches.vmis.get(&key).map(Arc::unwrap_or_clone);
+            machine.vmi = caches.vmis.get(&key).map(Arc::unwrap_or_clone);
             for pvc in serve::kept_claims(&machine) {
                 claims.push((NamespacedName::new(&key.namespace, &pvc), name.clone()));
             }

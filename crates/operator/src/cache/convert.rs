@@ -87,7 +87,7 @@ pub(crate) fn service(object: &SlimService) -> Service {
             .flatten()
             .cloned()
             .collect(),
-        render: object.annotations().get(RENDER).cloned(),
+        manifest_digest: object.annotations().get(RENDER).cloned(),
         selected: (object.spec.selector.as_ref())
             .filter(|_| object.labels().contains_key(labels::MACHINE))
             .map(|_| Vec::new()),
@@ -169,7 +169,7 @@ pub(crate) fn to_vmi(object: &VirtualMachineInstance, launcher: Option<&Launcher
     let placed = scheduled.or_else(|| object.creation_timestamp());
     Vmi {
         meta: meta(object),
-        placed: placed
+        scheduled_at: placed
             .filter(|_| status.node_name.is_some())
             .map(|time| time.0),
         address: pod_network_address(&status.interfaces),
@@ -279,7 +279,7 @@ where
 pub(crate) fn network_policy<K: Resource>(object: &K) -> NetworkPolicy {
     NetworkPolicy {
         meta: meta(object),
-        render: object.annotations().get(RENDER).cloned(),
+        manifest_digest: object.annotations().get(RENDER).cloned(),
     }
 }
 
@@ -306,7 +306,7 @@ mod tests {
         assert_eq!(observed.cluster_ip.as_deref(), Some("10.98.0.7"));
         assert_eq!(observed.node_port, Some(30_001));
         assert_eq!(observed.load_balancer, ["10.79.0.1", "api.example.com"]);
-        assert_eq!(observed.render.as_deref(), Some("d"));
+        assert_eq!(observed.manifest_digest.as_deref(), Some("d"));
     }
 
     #[test]

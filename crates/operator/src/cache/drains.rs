@@ -31,7 +31,7 @@ pub fn drains(stores: &Stores, capi: &CapiMachines) -> Drains {
         vmi.status.as_ref()?.node_name.clone().filter(|_| is_drain)
     };
     let hosts: Vec<_> = capi.vmis().iter().filter_map(evacuated).collect();
-    let hosts = stores.instances.fold(hosts, |mut hosts, vmi| {
+    let hosts = stores.vmis.fold(hosts, |mut hosts, vmi| {
         hosts.extend(evacuated(vmi));
         hosts
     });

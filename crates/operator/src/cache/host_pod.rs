@@ -138,7 +138,7 @@ impl TryFrom<RawPod> for HostPod {
             };
             Ok(InitContainer {
                 requests: status.effective(container, statuses)?,
-                stays: is_sidecar,
+                is_sidecar,
             })
         });
         let shape = PodShape {
@@ -146,7 +146,7 @@ impl TryFrom<RawPod> for HostPod {
                 .map(|container| status.effective(container, &status.container_statuses))
                 .collect::<Result<_, _>>()?,
             init: init.collect::<Result<_, _>>()?,
-            whole: parse_requests(&pod.spec.resources.requests)?,
+            pod_level: parse_requests(&pod.spec.resources.requests)?,
             overhead: parse_requests(&pod.spec.overhead)?,
         };
         let ports = pod

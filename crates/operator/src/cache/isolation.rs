@@ -69,7 +69,7 @@ pub(crate) fn of_namespace(stores: &Stores, namespace: &str) -> IsolationState {
             .collect(),
         hosts: hosts.clone(),
         kubevirt_namespace: (stores.kubevirts.all().first()).and_then(|own| own.namespace()),
-        is_enforced: Probe::NotAsked,
+        is_enforced: Probe::NotProbed,
     }
 }
 

@@ -35,7 +35,7 @@ pub(crate) fn of_guest(stores: &Stores, key: &NamespacedName, uid: &str) -> Obse
         secrets: convert::by_name(&of_cluster(&stores.secrets, key, uid), convert::secret),
         services: convert::by_name(&of_cluster(&stores.services, key, uid), convert::service),
         vms: convert::by_name(&of_cluster(&stores.vms, key, uid), convert::vm),
-        instances: convert::by_name(&of_cluster(&stores.instances, key, uid), vmi),
+        vmis: convert::by_name(&of_cluster(&stores.vmis, key, uid), vmi),
         ..Observed::default()
     };
     for slice in of_cluster(&stores.slices, key, uid) {

@@ -54,7 +54,7 @@ pub struct Stores {
     /// VirtualMachines.
     pub vms: Store<VirtualMachine>,
     /// VMIs.
-    pub instances: Store<VirtualMachineInstance>,
+    pub vmis: Store<VirtualMachineInstance>,
     /// Live migrations that the operator started.
     pub migrations: Store<VirtualMachineInstanceMigration>,
     /// MigrationPolicies. Not ready while the CRD is missing.
@@ -108,7 +108,7 @@ pub struct Stores {
     /// Storage classes.
     pub storage_classes: Store<PartialObjectMeta<StorageClass>>,
     /// ServiceCIDRs (Kubernetes 1.33 and later).
-    pub service_ranges: Store<SlimServiceCidr>,
+    pub service_cidrs: Store<SlimServiceCidr>,
     /// Namespaces.
     pub namespaces: Store<PartialObjectMeta<Namespace>>,
     /// The KubeVirt installation.
@@ -159,7 +159,7 @@ impl Stores {
         Expectations::new()
             .with(&self.clusters)
             .with(&self.vms)
-            .with(&self.instances)
+            .with(&self.vmis)
             .with(&self.migrations)
             .with(&self.migration_policies)
             .with(&self.network_policies)
@@ -190,7 +190,7 @@ impl Stores {
     /// would be unsafe.
     pub fn unreadable(&self, uid: &str) -> Option<String> {
         first_unreadable(&self.vms, uid)
-            .or_else(|| first_unreadable(&self.instances, uid))
+            .or_else(|| first_unreadable(&self.vmis, uid))
             .or_else(|| first_unreadable(&self.migrations, uid))
             .or_else(|| first_unreadable(&self.migration_policies, uid))
             .or_else(|| first_unreadable(&self.disks, uid))

@@ -26,7 +26,7 @@ fn term(term: &NodeSelectorTerm) -> Option<Vec<SelectorRequirement>> {
         .map(|requirement| {
             let (of, requirement) = requirement?;
             let test = operator(requirement)?;
-            Some(SelectorRequirement { of, test })
+            Some(SelectorRequirement { of, operator: test })
         })
         .collect()
 }
@@ -60,7 +60,7 @@ mod tests {
     fn hostname(values: &[&str]) -> SelectorRequirement {
         SelectorRequirement {
             of: SelectorKey::Label("kubernetes.io/hostname".to_owned()),
-            test: SelectorOperator::In(values.iter().map(|v| (*v).to_owned()).collect()),
+            operator: SelectorOperator::In(values.iter().map(|v| (*v).to_owned()).collect()),
         }
     }
 
@@ -79,11 +79,11 @@ mod tests {
         let read = read(&json!([{ "matchExpressions": [rack] }, { "matchFields": [name] }]));
         let above = SelectorRequirement {
             of: SelectorKey::Label("rack".to_owned()),
-            test: SelectorOperator::Above(6),
+            operator: SelectorOperator::Above(6),
         };
         let other = SelectorRequirement {
             of: SelectorKey::Name,
-            test: SelectorOperator::NotIn(vec!["host-1".to_owned()]),
+            operator: SelectorOperator::NotIn(vec!["host-1".to_owned()]),
         };
         let terms = vec![vec![above], vec![other]];
         assert_eq!(read, Some(VolumeAffinity { terms }));

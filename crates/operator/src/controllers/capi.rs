@@ -140,7 +140,7 @@ impl Context {
         // Report status even if an action failed.
         let reported = self.report(key, observed, &plan, state).await;
         // Errors are retried with backoff, which must not delay the other machines.
-        if let (true, Some(at)) = (done.is_err() || reported.is_err(), plan.look_again) {
+        if let (true, Some(at)) = (done.is_err() || reported.is_err(), plan.requeue_at) {
             self.queue.add_after(key.clone(), until(at));
         }
         let done = done?;

@@ -215,7 +215,7 @@ impl Controller {
 
     fn record_metrics(&self, plan: &Plan, elapsed: Duration) {
         self.metrics.planned(elapsed);
-        for blocker in &plan.holds {
+        for blocker in &plan.blockers {
             self.metrics.held(blocker.reason.as_str());
         }
     }
@@ -307,7 +307,7 @@ fn is_settled(plan: &Plan, requeue: Requeue) -> bool {
     };
     // The wait for a window can last for weeks.
     let is_held = plan
-        .holds
+        .blockers
         .iter()
         .any(|h| h.reason != guestcluster_api::conditions::Reason::AwaitingWindow);
     plan.actions.is_empty() && !is_held && is_idle
@@ -317,18 +317,18 @@ fn log(run: &Reconcile<'_>, execution: &Execution, requeue: Requeue) {
     let cluster = run.scope.key;
     let actions = execution.actions.iter().map(|action| action.kind());
     let actions = actions.collect::<Vec<_>>().join(" ");
-    let holds = run.plan.holds.iter().map(|h| h.reason.as_str());
-    let holds = holds.collect::<Vec<_>>().join(" ");
+    let blockers = run.plan.blockers.iter().map(|h| h.reason.as_str());
+    let blockers = blockers.collect::<Vec<_>>().join(" ");
     let requeue = match requeue {
         Requeue::OnChange => "on change".to_owned(),
         Requeue::After(wait) => format!("after {wait:.1?}"),
         Requeue::Gone => "never".to_owned(),
     };
     if actions.is_empty() {
-        debug!(%cluster, holds, requeue, "nothing to do");
+        debug!(%cluster, blockers, requeue, "nothing to do");
     } else {
         let planned = run.plan.actions.len();
-        info!(%cluster, actions, planned, holds, requeue, "reconciled GuestCluster");
+        info!(%cluster, actions, planned, blockers, requeue, "reconciled GuestCluster");
     }
 }
 

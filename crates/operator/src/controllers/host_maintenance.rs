@@ -57,9 +57,9 @@ pub(crate) struct Controller {
     /// The N+1 analyzer.
     pub analyzer: Analyzer,
     /// Cluster API machines.
-    pub bridged: CapiMachines,
+    pub capi_machines: CapiMachines,
     /// When each maintenance was first seen.
-    pub asked: FirstSeen,
+    pub first_seen: FirstSeen,
     /// Leader election state.
     pub leader: Leader,
     /// Publishes events.
@@ -92,7 +92,7 @@ impl Controller {
     pub(crate) async fn reconcile(&self, key: &NamespacedName) -> Result<Requeue, Error> {
         let Some(object) = self.stores.maintenances.get(key) else {
             self.expectations.forget(key);
-            self.asked.forget(key);
+            self.first_seen.forget(key);
             return Ok(Requeue::Gone);
         };
         if is_behind(&self.expectations, key) {
@@ -100,20 +100,26 @@ impl Controller {
         }
         let request = Request::from(object.as_ref());
         // Until the stores sync, Cluster API machines would look like unmanaged VMs.
-        if self.bridged.is_syncing() && !request.deleting {
+        if self.capi_machines.is_syncing() && !request.deleting {
             return Ok(Requeue::After(STALE_CACHE_RETRY));
         }
-        let first_seen = self.asked.since(key);
-        let drains = drains(&self.stores, &self.bridged);
+        let first_seen = self.first_seen.since(key);
+        let drains = drains(&self.stores, &self.capi_machines);
         let analysis = self
             .analyzer
             .drain_result(&request.host, first_seen, &drains);
-        let observed = observe::observe(&self.stores, &self.bridged, analysis, &object, &request);
+        let observed = observe::observe(
+            &self.stores,
+            &self.capi_machines,
+            analysis,
+            &object,
+            &request,
+        );
         let previous = object.status.clone().unwrap_or_default();
         // A blocked drain keeps its status while the analysis catches up with another drain.
         let is_blocked = previous.phase == Some(MaintenancePhase::Blocked)
             && previous.observed_generation == Some(request.generation);
-        let is_stale = observed.foresight == Feasibility::NotAsked && observed.node.is_some();
+        let is_stale = observed.feasibility == Feasibility::NotAnalyzed && observed.node.is_some();
         if is_blocked && is_stale && !request.deleting {
             return Ok(Requeue::After(STALE_CACHE_RETRY));
         }
@@ -206,7 +212,7 @@ impl Controller {
 
 fn requeue(plan: &Plan, now: Timestamp) -> Requeue {
     let wait = |at: Timestamp| Duration::try_from(at - now).unwrap_or_default();
-    match (plan.actions.is_empty(), plan.look_again) {
+    match (plan.actions.is_empty(), plan.requeue_at) {
         (false, _) => Requeue::After(Duration::ZERO),
         (true, Some(at)) => Requeue::After(wait(at)),
         (true, None) => Requeue::OnChange,

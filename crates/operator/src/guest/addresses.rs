@@ -27,7 +27,7 @@ pub(crate) fn control_plane_addresses(
 ) -> impl Iterator<Item = (&String, &String)> {
     let services = observed.services.iter();
     let via_service = services.filter_map(move |(name, service)| {
-        let vmi = observed.instances.get(name)?;
+        let vmi = observed.vmis.get(name)?;
         let own = observed.slices.get(name).map(|slice| &slice.addresses);
         let routed = own.or(service.selected.as_ref())?;
         let is_routed = routed.contains(vmi.address.as_ref()?);
@@ -35,7 +35,7 @@ pub(crate) fn control_plane_addresses(
         let address = service.cluster_ip.as_ref()?;
         (is_reachable && is_control_plane(&service.meta)).then_some((name, address))
     });
-    let direct = observed.instances.iter().filter(move |(name, vmi)| {
+    let direct = observed.vmis.iter().filter(move |(name, vmi)| {
         let meta = &vmi.meta;
         let lacks_service = meta.adopted || !observed.services.contains_key(*name);
         lacks_service && is_control_plane(meta) && vmi.phase == "Running"
@@ -55,15 +55,15 @@ pub(crate) fn etcd_endpoints(
         let is_ready = observed.vms.get(name).is_some_and(|vm| vm.ready);
         let url = format!("https://{address}:{CLIENT_PORT}");
         // An adopted member's SAN is its Pod IP. Ours have the Service IP and the machine name.
-        let is_adopted = observed.instances.get(name).is_some_and(|i| i.meta.adopted);
+        let is_adopted = observed.vmis.get(name).is_some_and(|i| i.meta.adopted);
         let by_name = !is_adopted && !observed.services.contains_key(name);
         let member = MemberEndpoint {
-            door: ClientKey {
+            key: ClientKey {
                 url,
                 server_name: by_name.then(|| name.clone()),
                 ..target.clone()
             },
-            patience: if is_ready && !observed.unreachable.contains(name) {
+            timeout: if is_ready && !observed.unreachable.contains(name) {
                 ETCD_TIMEOUT
             } else {
                 UNREADY_ETCD_TIMEOUT
@@ -77,7 +77,7 @@ pub(crate) fn etcd_endpoints(
 /// Returns the running etcd members and their URLs, those of ready VMs first.
 pub(crate) fn etcd_urls(key: &NamespacedName, observed: &Observed) -> Vec<(String, String)> {
     let members = etcd_endpoints(key, observed).into_iter();
-    let mut urls: Vec<_> = members.map(|(name, m)| (name, m.door.url)).collect();
+    let mut urls: Vec<_> = members.map(|(name, m)| (name, m.key.url)).collect();
     urls.sort_by_key(|(machine, _)| !observed.vms.get(machine).is_some_and(|vm| vm.ready));
     urls
 }
@@ -91,7 +91,7 @@ pub(crate) fn base_client_key(
     let secret = observed.secrets.get(&ca.secret(&key.name))?;
     Some(ClientKey {
         cluster: key.clone(),
-        authority: ca,
+        ca,
         secret_version: secret.meta.resource_version.clone(),
         url: String::new(),
         server_name: None,

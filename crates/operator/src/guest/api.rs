@@ -66,7 +66,7 @@ const TOKEN_PAGE_SIZE: u32 = 500;
 #[derive(Debug)]
 pub struct GuestApi<'a> {
     /// How to connect.
-    pub way: Connection<'a>,
+    pub connection: Connection<'a>,
     /// Applies a timeout to each call.
     pub calls: &'a Writer,
 }
@@ -77,7 +77,7 @@ pub(crate) const EVICTION_RETRY: Duration = Duration::from_secs(5);
 /// The source of a guest client.
 pub enum Connection<'a> {
     /// The client cache, which uses a GuestCluster's CA.
-    Door(&'a ClientCache, &'a ClientKey),
+    Cached(&'a ClientCache, &'a ClientKey),
     /// An existing client.
     Client(Client),
 }
@@ -85,7 +85,7 @@ pub enum Connection<'a> {
 impl std::fmt::Debug for Connection<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Door(_, target) => target.fmt(f),
+            Self::Cached(_, target) => target.fmt(f),
             Self::Client(_) => f.write_str("Client"),
         }
     }
@@ -350,8 +350,8 @@ impl GuestApi<'_> {
     }
 
     pub(crate) async fn client(&self) -> Result<Client, Error> {
-        match &self.way {
-            Connection::Door(clients, target) => clients.get(target).await,
+        match &self.connection {
+            Connection::Cached(clients, target) => clients.get(target).await,
             Connection::Client(client) => Ok(client.clone()),
         }
     }
@@ -407,7 +407,7 @@ mod tests {
             async { http::Response::builder().status(500).body(body) }
         });
         let api = GuestApi {
-            way: Connection::Client(Client::new(service, "default")),
+            connection: Connection::Client(Client::new(service, "default")),
             calls: &Writer::new("test", Duration::from_secs(60)),
         };
         let probe = api.probe(&BTreeSet::new(), &NodeFilter::all()).await;

@@ -52,7 +52,7 @@ pub struct ClientKey {
     /// The cluster.
     pub cluster: NamespacedName,
     /// The CA that signs the server and client certificates.
-    pub authority: CaKind,
+    pub ca: CaKind,
     /// Last observed resourceVersion of the CA Secret.
     pub secret_version: String,
     /// `https://host:port`.
@@ -158,7 +158,7 @@ impl ClientCache {
     }
 
     async fn identity(&self, target: &ClientKey) -> Result<Identity, Error> {
-        let key = (target.cluster.clone(), target.authority);
+        let key = (target.cluster.clone(), target.ca);
         let time = now().as_second();
         if let Some(identity) = lock(&self.identities).get(&key)
             && identity.secret_version == target.secret_version
@@ -169,14 +169,13 @@ impl ClientCache {
         let identity = self.issue_identity(target, time).await?;
         lock(&self.identities).insert(key, identity.clone());
         // Drop the clients that use the old certificate.
-        lock(&self.clients).retain(|cached, _| {
-            cached.cluster != target.cluster || cached.authority != target.authority
-        });
+        lock(&self.clients)
+            .retain(|cached, _| cached.cluster != target.cluster || cached.ca != target.ca);
         Ok(identity)
     }
 
     async fn issue_identity(&self, target: &ClientKey, time: i64) -> Result<Identity, Error> {
-        let secret = target.authority.secret(&target.cluster.name);
+        let secret = target.ca.secret(&target.cluster.name);
         let data = self
             .secrets
             .read(&target.cluster.namespace, &secret)
@@ -186,7 +185,7 @@ impl ClientCache {
             source,
         };
         let ca = CertificateAuthority::from_secret(&data).map_err(invalid)?;
-        let profile = match target.authority {
+        let profile = match target.ca {
             CaKind::Etcd => ClientProfile::Etcd,
             CaKind::Kubernetes
             | CaKind::FrontProxy
@@ -361,7 +360,7 @@ mod tests {
         listener.set_nonblocking(true).unwrap();
         let target = ClientKey {
             cluster: NamespacedName::new("tenant-a", "prod"),
-            authority: CaKind::Kubernetes,
+            ca: CaKind::Kubernetes,
             secret_version: String::new(),
             url: format!("https://{}", listener.local_addr().unwrap()),
             server_name: None,

@@ -49,9 +49,9 @@ pub struct EtcdClient<'a> {
 #[derive(Clone, Debug)]
 pub struct MemberEndpoint {
     /// Address and CA.
-    pub door: ClientKey,
+    pub key: ClientKey,
     /// Timeout for the status request.
-    pub patience: Duration,
+    pub timeout: Duration,
 }
 
 #[derive(Debug, Deserialize)]
@@ -95,7 +95,7 @@ impl<'a> EtcdClient<'a> {
     /// has a leader.
     pub async fn observe(&self) -> (Probe<Etcd>, bool) {
         if self.members.is_empty() {
-            return (Probe::NotAsked, false);
+            return (Probe::NotProbed, false);
         }
         let mut statuses = self.statuses().await;
         self.fill_quotas(&mut statuses).await;
@@ -154,7 +154,7 @@ impl<'a> EtcdClient<'a> {
     /// Queries all members concurrently.
     async fn statuses(&self) -> BTreeMap<String, Status> {
         let probe = |(machine, member): (&String, &MemberEndpoint)| {
-            let (machine, limit) = (machine.clone(), member.patience);
+            let (machine, limit) = (machine.clone(), member.timeout);
             async move {
                 // This may read the CA from the infrastructure, which is not the member's delay.
                 self.clients.get(self.target(&machine).ok()?).await.ok()?;
@@ -171,7 +171,7 @@ impl<'a> EtcdClient<'a> {
     }
 
     fn target(&self, machine: &str) -> Result<&ClientKey, Error> {
-        let target = self.members.get(machine).map(|member| &member.door);
+        let target = self.members.get(machine).map(|member| &member.key);
         target.ok_or_else(|| Error::Gone(format!("{machine} has no address")))
     }
 

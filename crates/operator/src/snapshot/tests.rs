@@ -73,7 +73,7 @@ async fn a_preview_sees_the_hosts_and_what_the_guest_holds() {
     let infra = observed.await.unwrap().infra;
     let hosts: Vec<_> = infra.hosts.iter().map(|host| &host.name).collect();
     assert_eq!(hosts, ["a", "b"]);
-    let held: Vec<_> = infra.holdings.iter().map(|held| &held.machine).collect();
+    let held: Vec<_> = infra.allocations.iter().map(|held| &held.machine).collect();
     assert_eq!(held, ["g-cp-1"]);
 }
 

@@ -63,8 +63,8 @@ pub(super) fn maintenance(
         writer: Writer::new(managers::OPERATOR, API_TIMEOUT),
         status_writer: Writer::new(managers::STATUS, API_TIMEOUT),
         analyzer: context.analyzer.clone(),
-        bridged: capi,
-        asked: host_maintenance::FirstSeen::default(),
+        capi_machines: capi,
+        first_seen: host_maintenance::FirstSeen::default(),
         leader: context.leader.clone(),
         events: Events::new(context.client.clone(), NAME, identity),
     }
@@ -80,7 +80,7 @@ pub(super) fn provider(context: &Controller, capi: &CapiMachines) -> capi::Provi
             stores: context.stores.clone(),
             limits: context.settings.load_balancers.clone(),
         },
-        bridged: capi.clone(),
+        capi_machines: capi.clone(),
         analyzer: context.analyzer.clone(),
         secrets: context.secrets.clone(),
         writers: [

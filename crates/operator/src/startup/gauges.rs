@@ -183,11 +183,11 @@ fn machines(sink: &mut Sink<'_>, stores: &Stores) {
         let mut vms = stores.vms.in_namespace(namespace);
         // Alerts take a machine without a host for one that is down.
         vms.retain(|vm| !vm.annotations().contains_key(labels::HIBERNATED_AT));
-        let vmis = stores.instances.in_namespace(namespace);
+        let vmis = stores.vmis.in_namespace(namespace);
         let launchers = stores.launchers.in_namespace(namespace);
         inventory::links(&Objects {
             vms: vms.iter().map(AsRef::as_ref).collect(),
-            instances: vmis.iter().map(AsRef::as_ref).collect(),
+            vmis: vmis.iter().map(AsRef::as_ref).collect(),
             launchers: launchers.iter().map(AsRef::as_ref).collect(),
         })
     });

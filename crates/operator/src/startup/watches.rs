@@ -111,7 +111,7 @@ pub struct Installed {
     /// CDI.
     pub cdi: bool,
     /// ServiceCIDR, which came with Kubernetes 1.33.
-    pub service_ranges: bool,
+    pub service_cidrs: bool,
     /// MachineSet and Machine.
     pub machine_sets: bool,
     /// The Gateway API's TLSRoute.
@@ -134,7 +134,7 @@ impl Installed {
             )
             .await,
             cdi: serves_resource(client, "cdi.kubevirt.io/v1beta1", "datavolumes").await,
-            service_ranges: serves_resource(client, "networking.k8s.io/v1", "servicecidrs").await,
+            service_cidrs: serves_resource(client, "networking.k8s.io/v1", "servicecidrs").await,
             machine_sets: serves_resource(client, "guestcluster.dev/v1alpha1", "machinesets").await,
             routes: serves_resource(client, "gateway.networking.k8s.io/v1", "tlsroutes").await,
             snapshots: serves_resource(client, "snapshot.storage.k8s.io/v1", "volumesnapshots")
@@ -241,7 +241,7 @@ impl Builder<'_> {
             classes: self.add(Watch::new(self.all()), false, Triggers::class),
             rollouts: self.add(Watch::new(self.all()), false, Triggers::rollout),
             vms: self.packed(Triggers::machine, installed.kubevirt),
-            instances: self.packed(Triggers::machine, installed.kubevirt),
+            vmis: self.packed(Triggers::machine, installed.kubevirt),
             migrations: self.owned(Triggers::child, installed.kubevirt),
             migration_policies: self.owned(Triggers::child, installed.migration_policies),
             volumes: self.volumes(&disks),
@@ -273,7 +273,7 @@ impl Builder<'_> {
             storage_classes: self.global(true),
             quotas: self.add(Watch::new(self.all()).slim(slim), true, Triggers::quota),
             priority_classes: self.global(true),
-            service_ranges: self.global(installed.service_ranges),
+            service_cidrs: self.global(installed.service_cidrs),
             namespaces: self.add(Watch::new(self.all()), true, |triggers, namespace| {
                 triggers.namespace(namespace);
             }),

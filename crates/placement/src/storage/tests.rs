@@ -22,7 +22,7 @@ fn hosts(zones: &[&str]) -> Vec<Host> {
 
 fn requirement(key: &str, test: SelectorOperator) -> SelectorRequirement {
     let of = SelectorKey::Label(key.to_owned());
-    SelectorRequirement { of, test }
+    SelectorRequirement { of, operator: test }
 }
 
 /// Builds a node affinity for `key=value`, or `None` if the value is empty.
@@ -47,7 +47,7 @@ fn summary(zones: &[&str], members: usize, affinities: &[Option<VolumeAffinity>]
         .map(|(reach, pvc)| EtcdDisk {
             claim: pvc,
             volume: "pv",
-            reach: reach.as_ref(),
+            affinity: reach.as_ref(),
         })
         .collect();
     let eligible = zones
@@ -122,7 +122,7 @@ fn replicated_volume_survives_host_loss() {
     let disks = affinities.each_ref().map(|reach| EtcdDisk {
         claim: "a",
         volume: "pv",
-        reach: reach.as_ref(),
+        affinity: reach.as_ref(),
     });
     let zones = BTreeSet::new();
     assert_eq!(disk_spread(&disks, 3, &zones, &hosts, ZONE), Spread::Apart);
@@ -193,7 +193,7 @@ fn terms_match_like_node_selectors() {
     let text = |value: &str| vec![value.to_owned()];
     let named = |test| SelectorRequirement {
         of: SelectorKey::Name,
-        test,
+        operator: test,
     };
     assert!(!matches(vec![]), "an empty term matches no host");
     assert!(matches(vec![named(SelectorOperator::In(text("host-1")))]));

@@ -20,7 +20,7 @@ pub enum Outcome<'a> {
     /// No placement fits all machines.
     Short(Shortfall<'a>),
     /// No complete placement was found within the search limits.
-    NotKnown(Shortfall<'a>),
+    Inconclusive(Shortfall<'a>),
 }
 
 /// The best placement found, which leaves some machines without a host.
@@ -29,7 +29,7 @@ pub enum Outcome<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shortfall<'a> {
     /// The unplaced machines, sorted. None fits alongside `moves`.
-    pub homeless: Vec<&'a str>,
+    pub unplaced: Vec<&'a str>,
     /// `(machine, host)` for the other displaced machines, sorted by machine.
     pub moves: Vec<(&'a str, &'a str)>,
     /// A proven lower bound on the number of unplaced machines.
@@ -71,7 +71,7 @@ pub(super) fn solve<'a>(index: &FleetIndex<'a>, failed: &BitSet, mut budget: u64
         return Outcome::Fits { moves };
     }
     let shortfall = Shortfall {
-        homeless: unplaced
+        unplaced: unplaced
             .into_iter()
             .map(|machine| index.machine(machine).name)
             .collect(),
@@ -82,7 +82,7 @@ pub(super) fn solve<'a>(index: &FleetIndex<'a>, failed: &BitSet, mut budget: u64
     if at_least > 0 {
         Outcome::Short(shortfall)
     } else {
-        Outcome::NotKnown(shortfall)
+        Outcome::Inconclusive(shortfall)
     }
 }
 

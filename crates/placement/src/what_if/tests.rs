@@ -275,10 +275,10 @@ fn ignores_overcommit_of_unrequested_resources() {
 fn exhausted_budget_yields_unknown() {
     puzzle().query(|what_if| {
         let limited = what_if.clone().with_effort(0);
-        let Ok(Outcome::NotKnown(short)) = limited.without(&["host-1"]) else {
+        let Ok(Outcome::Inconclusive(short)) = limited.without(&["host-1"]) else {
             panic!("expected greedy placement to fail");
         };
-        assert_eq!((&*short.homeless, short.at_least), (&["f"][..], 0));
+        assert_eq!((&*short.unplaced, short.at_least), (&["f"][..], 0));
         assert_eq!(
             limited.recommend(&short).to_string(),
             "one more host with 2 cpu free for f (sufficient, but possibly not minimal)"

@@ -30,7 +30,7 @@ fn check_refusals(case: &Case, what_if: &WhatIf<'_>, short: &Shortfall<'_>) -> T
         .iter()
         .map(|(machine, to)| (number(machine), number(to)));
     let moves = moves.collect::<Vec<_>>();
-    for machine in &short.homeless {
+    for machine in &short.unplaced {
         let refusals = what_if.explain(short, machine);
         let hosts = refusals
             .iter()
@@ -128,12 +128,12 @@ proptest! {
                     check_moves(&case, &moves, &[])?;
                 }
                 Outcome::Short(short) => {
-                    prop_assert_eq!(fewest, short.homeless.len());
+                    prop_assert_eq!(fewest, short.unplaced.len());
                     prop_assert_eq!(fewest, short.at_least);
-                    check_moves(&case, &short.moves, &short.homeless)?;
+                    check_moves(&case, &short.moves, &short.unplaced)?;
                     check_refusals(&case, what_if, &short)?;
                 }
-                Outcome::NotKnown(_) => prop_assert!(false, "search budget exhausted"),
+                Outcome::Inconclusive(_) => prop_assert!(false, "search budget exhausted"),
             }
             Ok(())
         })?;
@@ -149,7 +149,7 @@ proptest! {
         with_solver(&case, false, |what_if, failed| {
             match what_if.without(failed).unwrap() {
                 Outcome::Short(short) => check_recommendation(&case, what_if, &short),
-                Outcome::Fits { .. } | Outcome::NotKnown(_) => Ok(()),
+                Outcome::Fits { .. } | Outcome::Inconclusive(_) => Ok(()),
             }
         })?;
     }
@@ -162,9 +162,9 @@ proptest! {
             let limited = what_if.clone().with_effort(effort);
             match limited.without(failed).unwrap() {
                 Outcome::Fits { .. } => prop_assert_eq!(fewest, 0),
-                Outcome::Short(short) | Outcome::NotKnown(short) => {
-                    prop_assert!(short.at_least <= fewest && fewest <= short.homeless.len());
-                    check_moves(&case, &short.moves, &short.homeless)?;
+                Outcome::Short(short) | Outcome::Inconclusive(short) => {
+                    prop_assert!(short.at_least <= fewest && fewest <= short.unplaced.len());
+                    check_moves(&case, &short.moves, &short.unplaced)?;
                 }
             }
             prop_assert_eq!(matches!(exact, Outcome::Fits { .. }), fewest == 0);
@@ -178,7 +178,7 @@ proptest! {
             let outcome = what_if.without(failed).unwrap();
             let advice = match &outcome {
                 Outcome::Short(short) => what_if.recommend(short).to_string(),
-                Outcome::Fits { .. } | Outcome::NotKnown(_) => String::new(),
+                Outcome::Fits { .. } | Outcome::Inconclusive(_) => String::new(),
             };
             format!("{outcome:?} {advice}")
         };
@@ -202,7 +202,7 @@ fn generator_covers_all_outcomes() {
             match &exact {
                 Outcome::Fits { moves } => fits += usize::from(moves.len() > 1),
                 Outcome::Short(_) => short += 1,
-                Outcome::NotKnown(_) => {}
+                Outcome::Inconclusive(_) => {}
             }
             let limited = what_if.clone().with_effort(0).without(failed).unwrap();
             searched += usize::from(limited != exact);

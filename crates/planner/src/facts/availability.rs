@@ -169,7 +169,7 @@ impl<'c, 'a> Budget<'c, 'a> {
         }
         let is_short = !self.allows_restart(machine);
         let is_last = self.is_last(machine);
-        let policy = context.observed.infra.emptied.get(machine.host()?);
+        let policy = context.observed.infra.draining_hosts.get(machine.host()?);
         // Once one worker has found no room in time, each further one would cost another wait.
         let is_stranded = |m: &MachineView<'_>| {
             m.role == Role::Worker
@@ -217,12 +217,12 @@ pub(crate) fn held_since(
             match eviction {
                 Eviction::Drain | Eviction::DrainTaint => true,
                 // The next window starts a new wait.
-                Eviction::Update => plan.holds.iter().all(|hold| {
-                    hold.reason != guestcluster_api::conditions::Reason::EvictionDeclined
+                Eviction::Update => plan.blockers.iter().all(|blocker| {
+                    blocker.reason != guestcluster_api::conditions::Reason::EvictionDeclined
                 }),
                 Eviction::Rebalancing => false,
             }
-        }) || observed.infra.emptied.contains_key(machine.host()?);
+        }) || observed.infra.draining_hosts.contains_key(machine.host()?);
     let is_held = plan.held_evictions.contains(&machine.name);
     recorded_hold(machine)
         .filter(|_| is_evicted)

@@ -69,7 +69,7 @@ fn selectors<'a>(
 
 fn labels_in_use(observed: &Observed) -> impl Iterator<Item = &String> {
     observed
-        .instances
+        .vmis
         .values()
         .filter_map(launcher)
         .flat_map(|pod| &pod.backend_labels)
@@ -103,7 +103,7 @@ pub fn candidates<'a>(
         ((is_new || !ports.is_empty()) && node.ready && is_eligible(desired, vmi, Some(node)))
             .then_some((name, vmi, ports))
     };
-    observed.instances.iter().filter_map(candidate).collect()
+    observed.vmis.iter().filter_map(candidate).collect()
 }
 
 /// Returns one TCP node port of each Service that has any.
@@ -132,7 +132,7 @@ pub(crate) fn changes(
         };
     let machines = context.machines.values();
     let mut machines: Vec<_> = machines
-        .filter_map(|m| Some((m, launcher(m.instance?)?, BTreeSet::new())))
+        .filter_map(|m| Some((m, launcher(m.vmi?)?, BTreeSet::new())))
         .collect();
     for (label, service) in &selectors {
         let tier_of = |machine| tier(context, machine, label, *service, withdrawn);
@@ -169,7 +169,7 @@ fn tier(
     withdrawn: &BTreeSet<String>,
 ) -> Option<Tier> {
     let vmi = machine
-        .instance
+        .vmi
         .filter(|vmi| is_eligible(context.desired, vmi, machine.node))?;
     let is_backend = launcher(vmi)?.backend_labels.contains(label);
     let is_ready = match context.observed.guest.known() {

@@ -107,21 +107,21 @@ fn regression(
     own: Option<&BTreeMap<String, Loss>>,
 ) -> Option<(Reason, String)> {
     let unplaced_before = |lost: &str| match before.get(lost) {
-        Some(Feasibility::Short { homeless, .. }) => homeless.len(),
+        Some(Feasibility::Short {
+            unplaced: homeless, ..
+        }) => homeless.len(),
         _ => 0,
     };
     let mut unknown = None;
     for (lost, result) in after {
         match result {
-            Feasibility::Short {
-                homeless: unplaced, ..
-            } if unplaced.len() > unplaced_before(lost) => {
+            Feasibility::Short { unplaced, .. } if unplaced.len() > unplaced_before(lost) => {
                 let message = match own.and_then(|own| own.get(lost)) {
                     Some(loss) => shortfall_message(
                         &label(lost),
-                        &loss.homeless,
+                        &loss.unplaced,
                         &loss.why,
-                        loss.cure.as_deref(),
+                        loss.recommendation.as_deref(),
                     ),
                     None => format!(
                         "If {} fails, no host fits {} of the other guests' machines",
@@ -131,7 +131,7 @@ fn regression(
                 };
                 return Some((reason, message));
             }
-            Feasibility::NotKnown if before.get(lost) == Some(&Feasibility::Fits) => {
+            Feasibility::Inconclusive if before.get(lost) == Some(&Feasibility::Fits) => {
                 unknown = unknown.or(Some(lost));
             }
             _ => {}
@@ -160,7 +160,7 @@ fn fleet(
         &mut fleet,
         desired,
         context.previous,
-        &context.observed.infra.holdings,
+        &context.observed.infra.allocations,
     );
     for other in desired.pools.iter().filter(|other| other.name != pool.name) {
         let size = planned_sizes.get(&other.name).copied();

@@ -27,7 +27,7 @@ pub fn managed(desired: &Desired, observed: &Observed) -> Vec<(Managed, Option<S
     let digest =
         manifests::endpoint_digest(&endpoint::with_machine_source_ranges(desired, observed));
     for (name, service) in &observed.services {
-        if service.render.as_ref() == Some(&digest) {
+        if service.manifest_digest.as_ref() == Some(&digest) {
             watched(Managed::Endpoint, &service.meta);
         } else if observed
             .vms
@@ -47,7 +47,7 @@ pub fn managed(desired: &Desired, observed: &Observed) -> Vec<(Managed, Option<S
         }
     }
     for (_, policy) in observed.migration_policies.iter().flatten() {
-        if policy.render == Some(manifests::migration_policy_digest(desired)) {
+        if policy.manifest_digest == Some(manifests::migration_policy_digest(desired)) {
             watched(Managed::MigrationPolicy, &policy.meta);
         }
     }

@@ -140,10 +140,10 @@ pub(crate) fn with_machine_source_ranges<'a>(
     if ranges.is_empty() {
         return Cow::Borrowed(desired);
     }
-    let mut cidrs = observed.infra.pod_ranges.clone();
-    cidrs.extend(&desired.settings.infra_pod_ranges);
+    let mut cidrs = observed.infra.pod_cidrs.clone();
+    cidrs.extend(&desired.settings.infra_pod_cidrs);
     // A CNI with its own IPAM may assign addresses outside the known CIDRs.
-    for address in observed.instances.values().flat_map(|vmi| &vmi.address) {
+    for address in observed.vmis.values().flat_map(|vmi| &vmi.address) {
         cidrs.extend(format!("{address}/32").parse::<Cidr>());
     }
     for cidr in Cidr::aggregate(cidrs).iter().map(Cidr::to_string) {

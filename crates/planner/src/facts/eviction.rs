@@ -21,10 +21,9 @@ pub(super) fn of_vmi(infra: &Infra, vmi: &Vmi) -> Option<Eviction> {
         .iter()
         .find(|host| vmi.host.as_ref() == Some(&host.name))?;
     // Only `kubectl drain` overrides a maintenance's policy.
-    infra
-        .evictions
-        .classify(vmi, host)
-        .filter(|eviction| *eviction == Eviction::Drain || !infra.emptied.contains_key(&host.name))
+    infra.evictions.classify(vmi, host).filter(|eviction| {
+        *eviction == Eviction::Drain || !infra.draining_hosts.contains_key(&host.name)
+    })
 }
 
 pub(crate) fn of(context: &Context<'_>, machine: &MachineView<'_>) -> Option<Eviction> {
@@ -35,7 +34,7 @@ pub(crate) fn of(context: &Context<'_>, machine: &MachineView<'_>) -> Option<Evi
 ///
 /// Only a HostMaintenance checks capacity. Other drains have no way to ask for that.
 pub(crate) fn must_leave_host(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
-    let is_draining = |host: &str| context.observed.infra.emptied.contains_key(host);
+    let is_draining = |host: &str| context.observed.infra.draining_hosts.contains_key(host);
     (of(context, machine).is_some() && refusal(context, machine).is_none())
         || (machine.host().is_some_and(is_draining) && blocker(context, machine).is_none())
 }
@@ -69,7 +68,7 @@ pub(crate) fn is_forced(context: &Context<'_>, machine: &MachineView<'_>) -> boo
 /// Returns why the machine must stay on a host under maintenance: it fits nowhere else, and the
 /// policy allows no downtime.
 pub(crate) fn blocker(context: &Context<'_>, machine: &MachineView<'_>) -> Option<String> {
-    let policy = *context.observed.infra.emptied.get(machine.host()?)?;
+    let policy = *context.observed.infra.draining_hosts.get(machine.host()?)?;
     let is_redundant = machine.role == Role::ControlPlane
         && quorum::allows(context, machine, DisruptionReason::Evicted);
     // A migrating machine has a target host already, which its own Pod may have filled.
@@ -91,13 +90,13 @@ fn contention(context: &Context<'_>, machine: &MachineView<'_>) -> Option<String
     let name = format!("{}/{}", context.desired.identity.namespace, machine.name);
     match context.observed.infra.drains.get(machine.host()?)? {
         // The result's own message may name machines of other tenants.
-        Feasibility::Short { homeless, .. } if homeless.contains(&name) => Some(
+        Feasibility::Short { unplaced, .. } if unplaced.contains(&name) => Some(
             "other evicted machines need the free capacity, or maxPerHost is reached".to_owned(),
         ),
         Feasibility::Fits
         | Feasibility::Short { .. }
-        | Feasibility::NotKnown
-        | Feasibility::NotAsked => None,
+        | Feasibility::Inconclusive
+        | Feasibility::NotAnalyzed => None,
     }
 }
 

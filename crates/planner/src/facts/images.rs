@@ -86,7 +86,7 @@ impl<'a> Images<'a> {
     /// Returns whether the PVC's node affinity matches no usable host.
     pub(crate) fn is_stranded(self, pvc: &str, is_usable: fn(&Host) -> bool) -> bool {
         let volumes = self.observed.volumes.as_ref();
-        let reach = volumes.and_then(|volumes| volumes.get(pvc)?.reach.as_ref());
+        let reach = volumes.and_then(|volumes| volumes.get(pvc)?.affinity.as_ref());
         let mut hosts = self.observed.infra.hosts.iter();
         reach.is_some_and(|reach| !hosts.any(|host| is_usable(host) && reach.matches(host)))
     }

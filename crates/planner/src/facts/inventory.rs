@@ -13,7 +13,7 @@ pub struct Objects<'a> {
     /// VMs.
     pub vms: Vec<&'a VirtualMachine>,
     /// VMIs.
-    pub instances: Vec<&'a VirtualMachineInstance>,
+    pub vmis: Vec<&'a VirtualMachineInstance>,
     /// Launcher Pods, including terminated ones.
     pub launchers: Vec<&'a LauncherPod>,
 }
@@ -25,11 +25,11 @@ pub enum State {
     #[default]
     Off,
     /// The VMI is not scheduled yet.
-    Waits,
+    Pending,
     /// Running.
-    Runs,
+    Running,
     /// Live-migrating to this host.
-    MovesTo(String),
+    MigratingTo(String),
 }
 
 /// One machine, from its tenant to its host.
@@ -50,7 +50,7 @@ pub struct Link {
     /// VM name. `None` if the VM was deleted and its VMI still runs.
     pub vm: Option<String>,
     /// VMI phase.
-    pub instance: Option<String>,
+    pub vmi: Option<String>,
     /// Active launcher Pod.
     pub pod: Option<String>,
     /// Current host.
@@ -61,7 +61,7 @@ pub struct Link {
 
 /// Returns a link for each machine with a VM or VMI, sorted by namespace, guest and machine.
 pub fn links(objects: &Objects<'_>) -> Vec<Link> {
-    let (vms, vmis) = (by_machine(&objects.vms), by_machine(&objects.instances));
+    let (vms, vmis) = (by_machine(&objects.vms), by_machine(&objects.vmis));
     let mut launchers: BTreeMap<Key<'_>, Vec<&LauncherPod>> = BTreeMap::new();
     for pod in &objects.launchers {
         if let Some(key) = key(*pod).filter(|_| !is_terminated(pod)) {
@@ -90,7 +90,7 @@ pub fn links(objects: &Objects<'_>) -> Vec<Link> {
             role: label_value(labels::ROLE).unwrap_or_default(),
             pool: label_value(labels::POOL).unwrap_or_default(),
             vm: vm.map(|vm| vm.name_any()),
-            instance: vmi.map(|_| phase.unwrap_or_else(|| "Pending".to_owned())),
+            vmi: vmi.map(|_| phase.unwrap_or_else(|| "Pending".to_owned())),
             pod: pod.map(ResourceExt::name_any),
             state: state(pods, host.as_deref(), is_active),
             host,
@@ -143,14 +143,14 @@ pub fn launcher<'a>(pods: &[&'a LauncherPod], host: Option<&str>) -> Option<&'a 
 fn state(pods: &[&LauncherPod], host: Option<&str>, is_active: bool) -> State {
     match (is_active, host) {
         (false, _) => State::Off,
-        (true, None) => State::Waits,
+        (true, None) => State::Pending,
         (true, Some(_)) => {
             let mut targets = pods.iter().filter(|pod| {
                 let is_live = pod.meta().deletion_timestamp.is_none();
                 is_live && !is_on_host(pod, host)
             });
             let target = targets.find_map(|pod| pod.spec.node_name.clone());
-            target.map_or(State::Runs, State::MovesTo)
+            target.map_or(State::Running, State::MigratingTo)
         }
     }
 }
@@ -191,7 +191,7 @@ mod tests {
         let vm = vm();
         let objects = Objects {
             vms: vec![&vm],
-            instances: vmi.into_iter().collect(),
+            vmis: vmi.into_iter().collect(),
             launchers: launchers.iter().collect(),
         };
         let mut links = links(&objects);
@@ -217,10 +217,10 @@ mod tests {
                 role: owned("control-plane"),
                 pool: owned("cp"),
                 vm: Some(owned("prod-cp-1")),
-                instance: Some(owned("Running")),
+                vmi: Some(owned("Running")),
                 pod: Some(owned("now")),
                 host: Some(owned("host-1")),
-                state: State::Runs,
+                state: State::Running,
             }
         );
     }
@@ -233,7 +233,7 @@ mod tests {
             pod("source", Some("host-1"), "Running"),
         ];
         let observed = link(Some(&running), &pods);
-        assert_eq!(observed.state, State::MovesTo("host-3".to_owned()));
+        assert_eq!(observed.state, State::MigratingTo("host-3".to_owned()));
         assert_eq!(observed.pod.as_deref(), Some("source"));
     }
 
@@ -243,7 +243,7 @@ mod tests {
             Some(&vmi("Scheduling", None)),
             &[pod("new", None, "Pending")],
         );
-        assert_eq!((observed.state, observed.host), (State::Waits, None));
+        assert_eq!((observed.state, observed.host), (State::Pending, None));
         assert_eq!(observed.pod.as_deref(), Some("new"));
     }
 

@@ -13,13 +13,13 @@ use crate::model::observed::PodAddresses;
 
 fn pods<'a>(machine: &MachineView<'a>) -> Option<&'a PodAddresses> {
     machine.live_vmi()?;
-    machine.instance?.pod_addresses.as_ref()
+    machine.vmi?.pod_addresses.as_ref()
 }
 
 /// Returns the address that the current VMI booted with, once it is recorded.
 pub(crate) fn at_boot<'a>(machine: &MachineView<'a>) -> Option<&'a str> {
     let (uid, address) = machine.user_data?.boot_address.as_ref()?.split_once('=')?;
-    (machine.instance?.meta.uid == uid).then_some(address)
+    (machine.vmi?.meta.uid == uid).then_some(address)
 }
 
 /// Returns the record that is yet to be written. The source Pod may be gone when a migration is noticed.
@@ -27,7 +27,7 @@ pub(crate) fn missing_record(machine: &MachineView<'_>) -> Option<String> {
     let pods = pods(machine)?;
     let (address, uid) = (
         pods.source.as_ref().or(pods.current.as_ref())?,
-        &machine.instance?.meta.uid,
+        &machine.vmi?.meta.uid,
     );
     at_boot(machine)
         .is_none()

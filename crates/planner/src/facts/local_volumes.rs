@@ -72,13 +72,13 @@ pub(crate) fn hold(
 /// Returns the UID of the VMI in which the machine became unhealthy.
 pub(crate) fn failed_instance<'a>(machine: &MachineView<'a>) -> Option<&'a String> {
     let recorded = machine.previous.and_then(|p| p.failed_instance.as_ref());
-    let first = recorded.or(machine.instance.map(|vmi| &vmi.meta.uid));
+    let first = recorded.or(machine.vmi.map(|vmi| &vmi.meta.uid));
     first.filter(|_| machine.phase() == Phase::Unhealthy)
 }
 
 /// Returns whether the unhealthy machine has yet to get its restart.
 pub(crate) fn restarts_first(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
-    let running = machine.instance.filter(|vmi| vmi.phase == "Running");
+    let running = machine.vmi.filter(|vmi| vmi.phase == "Running");
     claim(context.observed, machine).is_some()
         && running.is_some_and(|vmi| failed_instance(machine) == Some(&vmi.meta.uid))
         && machine.removal_reason().is_none()

@@ -84,7 +84,7 @@ pub struct MachineView<'a> {
     /// Its VM.
     pub vm: Option<&'a Vm>,
     /// Its VMI.
-    pub instance: Option<&'a Vmi>,
+    pub vmi: Option<&'a Vmi>,
     /// Its guest Node.
     pub node: Option<&'a GuestNode>,
     /// Its etcd member.
@@ -94,7 +94,7 @@ pub struct MachineView<'a> {
     /// Last lines of its console, during bootstrap.
     pub console: &'a [String],
     /// Whether its membership is known: the probes succeeded, or the guest is not initialised yet.
-    pub asked: bool,
+    pub is_membership_known: bool,
     /// Time since its VMI was scheduled, without the wait for its turn.
     pub boot_age: SignedDuration,
     /// How long kubeadm waits for each step of its bootstrap.
@@ -176,7 +176,7 @@ impl MachineView<'_> {
 
     /// Returns whether the machine is known not to have joined.
     fn never_joined(&self) -> bool {
-        self.asked && !self.has_ever_joined()
+        self.is_membership_known && !self.has_ever_joined()
     }
 
     /// Returns whether bootstrap failed. A restart alone is not a failure, as it may have happened
@@ -209,7 +209,7 @@ impl MachineView<'_> {
 
     /// Returns whether the VMI differs from the one that first booted.
     fn has_restarted(&self) -> bool {
-        let vmi = self.instance.map(|vmi| vmi.meta.uid.as_str());
+        let vmi = self.vmi.map(|vmi| vmi.meta.uid.as_str());
         let first = self
             .previous
             .and_then(|previous| previous.boot_instance.as_deref());
@@ -253,7 +253,7 @@ impl MachineView<'_> {
     /// Returns whether an adopted machine has restarted. Its new VMI lacks the operator's labels,
     /// so it is not observed.
     pub fn is_restarted(&self) -> bool {
-        self.adopted && self.instance.is_none() && self.vm.is_some_and(|vm| !vm.meta.deleting)
+        self.adopted && self.vmi.is_none() && self.vm.is_some_and(|vm| !vm.meta.deleting)
     }
 
     /// Returns the removal reason recorded in status.
@@ -273,7 +273,7 @@ impl MachineView<'_> {
     /// by a user and may have to be recreated.
     fn is_released(&self) -> bool {
         let was_leaving = self.was_in(&[Phase::Leaving]);
-        let is_member = self.member.is_some() || !self.asked;
+        let is_member = self.member.is_some() || !self.is_membership_known;
         was_leaving || self.role == Role::Worker || !is_member
     }
 
@@ -284,7 +284,7 @@ impl MachineView<'_> {
 
     /// Returns whether both the VM and the VMI are gone.
     pub const fn is_lost(&self) -> bool {
-        self.vm.is_none() && self.instance.is_none()
+        self.vm.is_none() && self.vmi.is_none()
     }
 
     /// Returns when the machine became unhealthy. Outages that a replacement would not fix, such as
@@ -292,7 +292,7 @@ impl MachineView<'_> {
     /// of its host, after which it needs time to boot.
     pub fn unhealthy_since(&self, now: Timestamp) -> Option<Timestamp> {
         let since = self.previous.and_then(|p| p.unhealthy_since.as_ref());
-        let is_at_fault = self.asked
+        let is_at_fault = self.is_membership_known
             && !self.is_cut_off
             && !self.waits_for_host
             && !self.waits_to_start
@@ -315,13 +315,14 @@ impl MachineView<'_> {
             return Phase::Failed;
         }
         let was_ready = self.was_in(&[Phase::Ready, Phase::Unhealthy]);
-        let running = match self.instance {
+        let running = match self.vmi {
             Some(vmi) => vmi.phase == "Running",
             None => self.is_restarted() && self.node.is_some_and(|node| node.ready),
         };
         let joined = self.has_ever_joined();
         // Status may have forgotten that it was ready.
-        let has_left_etcd = self.role == Role::ControlPlane && self.asked && self.member.is_none();
+        let has_left_etcd =
+            self.role == Role::ControlPlane && self.is_membership_known && self.member.is_none();
         let is_down = self.is_bootstrapped() && (!running || has_left_etcd);
         match (joined, running) {
             (true, true) if self.is_serving() && self.pause().is_none() => Phase::Ready,
@@ -340,7 +341,7 @@ impl MachineView<'_> {
         let probe = self.role == Role::Worker || is_api_ready;
         match self.node {
             Some(node) => node.ready && probe && !self.awaits_kubelet(),
-            None if self.asked => false,
+            None if self.is_membership_known => false,
             // The guest was not probed. Keep the last status while the readiness probe agrees.
             None => probe && self.was_in(&[Phase::Ready]),
         }
@@ -359,7 +360,7 @@ impl MachineView<'_> {
 
     /// Returns the VMI unless it is terminating.
     pub(crate) fn live_vmi(&self) -> Option<&Vmi> {
-        self.instance.filter(|vmi| !vmi.meta.deleting)
+        self.vmi.filter(|vmi| !vmi.meta.deleting)
     }
 
     /// Returns the host label, as `key=value`, that a required spread has assigned it to.
@@ -372,7 +373,7 @@ impl MachineView<'_> {
 
     /// Returns the machine's host.
     pub fn host(&self) -> Option<&str> {
-        self.instance.and_then(|vmi| vmi.host.as_deref())
+        self.vmi.and_then(|vmi| vmi.host.as_deref())
     }
 }
 

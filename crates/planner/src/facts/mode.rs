@@ -50,7 +50,7 @@ pub(crate) fn is_orphaning<'a>(desired: &Desired, observed: &'a Observed) -> Res
         Probe::Known(orphaned) => Ok(*orphaned),
         Probe::Unreachable(error) => Err(error),
         // No CA is left. If the cached VMs are stale, their deletion fails its precondition.
-        Probe::NotAsked => {
+        Probe::NotProbed => {
             let mut vms = observed.vms.values();
             Ok(vms.any(|vm| vm.meta.ownerless && !vm.meta.adopted))
         }

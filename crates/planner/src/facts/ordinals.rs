@@ -22,7 +22,7 @@ pub struct Ordinals<'a> {
     /// Name of the cluster.
     pub cluster: &'a str,
     /// The snapshot.
-    pub seen: &'a Observed,
+    pub observed: &'a Observed,
     /// The last status.
     pub previous: &'a GuestClusterStatus,
     /// The machines in the snapshot.
@@ -42,7 +42,7 @@ impl Ordinals<'_> {
                 .chain(&restore.discarded_machines)
         });
         let used = machines
-            .chain(&self.seen.retained)
+            .chain(&self.observed.retained)
             .chain(replaced)
             .filter_map(ordinal);
         let in_guest = self.in_guest().filter_map(ordinal);
@@ -76,8 +76,8 @@ impl Ordinals<'_> {
     }
 
     fn in_guest(&self) -> impl Iterator<Item = &String> {
-        let guest = self.seen.guest.known().into_iter();
-        let etcd = self.seen.etcd.known().into_iter();
+        let guest = self.observed.guest.known().into_iter();
+        let etcd = self.observed.etcd.known().into_iter();
         let members = etcd
             .flat_map(|etcd| &etcd.members)
             .map(|member| &member.name);

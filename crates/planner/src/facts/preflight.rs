@@ -257,14 +257,14 @@ fn kubevirt(observed: &Observed) -> Option<PreflightIssue> {
 fn cidr_overlap(desired: &Desired, observed: &Observed) -> Option<PreflightIssue> {
     let (infra, settings) = (&observed.infra, &desired.settings);
     let used = [
-        ("Pod", &infra.pod_ranges),
-        ("Pod", &settings.infra_pod_ranges),
-        ("Service", &infra.service_ranges),
-        ("Service", &settings.infra_service_ranges),
+        ("Pod", &infra.pod_cidrs),
+        ("Pod", &settings.infra_pod_cidrs),
+        ("Service", &infra.service_cidrs),
+        ("Service", &settings.infra_service_cidrs),
     ];
     let guest = [
-        ("podCIDR", desired.pod_range),
-        ("serviceCIDR", desired.service_range),
+        ("podCIDR", desired.pod_cidr),
+        ("serviceCIDR", desired.service_cidr),
     ];
     let overlap = |(path, cidr): (&str, Cidr)| {
         let (kind, other) = used.iter().find_map(|(kind, cidrs)| {

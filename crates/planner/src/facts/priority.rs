@@ -52,7 +52,7 @@ pub(crate) fn protect(mut vm: Object, infra: &Infra, pool: &Pool) -> Object {
 /// Describes VMs whose PriorityClass is gone, or else control-plane VMs that have none.
 pub(crate) fn warning(observed: &Observed) -> Option<String> {
     let mut preemptible = Vec::new();
-    for (name, vmi) in &observed.instances {
+    for (name, vmi) in &observed.vmis {
         match &vmi.priority_class {
             Some(class) if !exists(&observed.infra, class)? => {
                 return Some(format!(

@@ -62,7 +62,10 @@ pub(crate) fn charge(infra: &mut Infra, pool: &Pool, change: &Requests) {
 
 /// Returns why a new launcher Pod would be rejected even after that of `machine` is gone.
 pub(super) fn replacement_shortfall(infra: &Infra, pool: &Pool, machine: &str) -> Option<String> {
-    let old = infra.holdings.iter().find(|held| held.machine == machine)?;
+    let old = infra
+        .allocations
+        .iter()
+        .find(|held| held.machine == machine)?;
     let mut needed = pod_usage(pool, &pool.requests());
     needed.subtract(&pod_usage(pool, &old.requests));
     shortfall(infra, pool, &needed)
@@ -70,7 +73,10 @@ pub(super) fn replacement_shortfall(infra: &Infra, pool: &Pool, machine: &str) -
 
 /// Returns why the target Pod of a live migration would be rejected.
 pub(crate) fn migration_shortfall(infra: &Infra, pool: &Pool, machine: &str) -> Option<String> {
-    let source = infra.holdings.iter().find(|held| held.machine == machine)?;
+    let source = infra
+        .allocations
+        .iter()
+        .find(|held| held.machine == machine)?;
     shortfall(infra, pool, &pod_usage(pool, &source.requests))
 }
 
@@ -148,7 +154,7 @@ fn is_in_scope(spec: &ResourceQuotaSpec, class: Option<&str>) -> bool {
 fn pending_usage(context: &Context<'_>, pool: &Pool) -> Requests {
     let has_no_pod = |m: &&MachineView<'_>| {
         let has_pod = m
-            .instance
+            .vmi
             .is_some_and(|vmi| vmi.launcher.is_some() || vmi.host.is_some());
         !has_pod && m.phase() != Phase::Stopped && !context.is_outdated(m)
     };

@@ -12,7 +12,7 @@ pub(crate) fn progress(facts: &Facts<'_>) -> Option<Verdict> {
     let (status, reason, mut message) = blocked_by(facts, &[Reason::Restoring])?;
     let other = facts
         .plan
-        .holds
+        .blockers
         .iter()
         .find(|blocker| blocker.reason != reason);
     if let Some(other) = other.filter(|_| restore::is_rebuilding(facts.status)) {

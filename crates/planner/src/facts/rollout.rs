@@ -154,7 +154,7 @@ fn predates_rollout_after(context: &Context<'_>, machine: &MachineView<'_>) -> b
 fn is_expiring(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     let certificate = context.observed.certificates.get(&machine.name);
     certificate.is_some_and(|certificate| {
-        certificate.ends.duration_since(context.now) < context.desired.certificate_life / 3
+        certificate.not_after.duration_since(context.now) < context.desired.certificate_validity / 3
     })
 }
 

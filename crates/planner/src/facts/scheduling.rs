@@ -29,7 +29,7 @@ pub fn fit(
 ) -> Rollout {
     let infra = &observed.infra;
     let of_pool = |holding: &&Allocation| machines.contains(&holding.machine.as_str());
-    let mut held: Vec<Allocation> = infra.holdings.iter().filter(of_pool).cloned().collect();
+    let mut held: Vec<Allocation> = infra.allocations.iter().filter(of_pool).cloned().collect();
     let is_unscheduled = |name: &&&str| held.iter().all(|holding| holding.machine != **name);
     let waiting: Vec<String> = machines
         .iter()
@@ -79,7 +79,7 @@ pub(crate) fn tenant_hosts<'a>(
     );
     let fleet = observed.fleet.iter().flat_map(|view| &view.fleet.machines);
     let others = fleet.filter(move |m| m.tenant == tenant && m.guest != guest);
-    let own = observed.infra.holdings.iter().map(|held| &held.host);
+    let own = observed.infra.allocations.iter().map(|held| &held.host);
     own.chain(others.flat_map(|m| &m.hosts))
 }
 
@@ -89,14 +89,14 @@ pub(crate) fn volumes(observed: &Observed, machine: &MachineView<'_>) -> Vec<Vol
     let volumes = observed.volumes.as_ref().filter(|_| !machine.adopted);
     let disks = machine.disks.iter();
     disks
-        .filter_map(|(name, _)| volumes?.get(*name)?.reach.clone())
+        .filter_map(|(name, _)| volumes?.get(*name)?.affinity.clone())
         .collect()
 }
 
 /// Returns whether a joined machine is pending, and only cordoned hosts that are expected back can
 /// attach its disks. Remediation would delete those disks.
 pub(crate) fn waits_for_uncordon(observed: &Observed, machine: &MachineView<'_>) -> bool {
-    if machine.instance.is_none() || machine.host().is_some() || !machine.joined_before() {
+    if machine.vmi.is_none() || machine.host().is_some() || !machine.joined_before() {
         return false;
     }
     let volumes = volumes(observed, machine);

@@ -159,13 +159,13 @@ pub(crate) fn has_not_started(machine: &MachineView<'_>) -> bool {
 }
 
 fn lacks_room(machine: &MachineView<'_>) -> bool {
-    let is_unschedulable = machine.instance.is_some_and(|i| i.unschedulable.is_some());
+    let is_unschedulable = machine.vmi.is_some_and(|i| i.unschedulable.is_some());
     !machine.is_leaving() && (is_unschedulable || machine.pod_rejection().is_some())
 }
 
 /// A standby does not survive a restart, and may hold the host that another machine moves to.
 pub(crate) fn must_move(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
-    let is_draining = |host| context.observed.infra.emptied.contains_key(host);
+    let is_draining = |host| context.observed.infra.draining_hosts.contains_key(host);
     !machine.is_leaving()
         && (machine.host_is_dead
             || machine.host().is_some_and(is_draining)

@@ -54,7 +54,7 @@ pub(crate) fn no(reason: Reason, message: impl Into<String>) -> Verdict {
 
 /// Returns a false condition for the first blocker with one of these reasons.
 pub(crate) fn blocked_by(facts: &Facts<'_>, reasons: &[Reason]) -> Option<Verdict> {
-    let mut blockers = facts.plan.holds.iter();
+    let mut blockers = facts.plan.blockers.iter();
     let blocker = blockers.find(|blocker| reasons.contains(&blocker.reason))?;
     Some(no(blocker.reason, blocker.message.clone()))
 }

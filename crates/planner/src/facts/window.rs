@@ -78,7 +78,7 @@ pub(crate) fn message(context: &Context<'_>) -> Option<String> {
             context.machines.len()
         )
     };
-    if let Some(lack) = revision::lacks(context.images()).filter(|lack| lack.needs_person) {
+    if let Some(lack) = revision::lacks(context.images()).filter(|lack| lack.needs_intervention) {
         what = format!("{what}. {}", lack.message);
     }
     if context.previous.revision.iter().any(|own| own.lost) {
@@ -112,14 +112,14 @@ pub(super) fn cannot_wait(context: &Context<'_>, machine: &MachineView<'_>) -> b
 
 /// Returns whether the guest fails, or withdrawn access keeps working, unless the machine is replaced.
 pub(super) fn is_urgent(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
-    let reserve = RENEWAL_RESERVE.min(context.desired.certificate_life / 6);
+    let reserve = RENEWAL_RESERVE.min(context.desired.certificate_validity / 6);
     let certificate = context.observed.certificates.get(&machine.name);
     // A restore has undone an upgrade.
     let is_too_new = machine.node.is_some_and(|node| {
         minor_release(&node.kubelet_version) > minor_release(&context.desired.version)
     });
     is_too_new
-        || certificate.is_some_and(|own| own.ends.duration_since(context.now) < reserve)
+        || certificate.is_some_and(|own| own.not_after.duration_since(context.now) < reserve)
         || accepts_removed_provider(context, machine)
         || removal::is_made_by_restore(context, machine)
         || has_lost_endpoint(context, machine)

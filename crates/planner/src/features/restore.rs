@@ -67,16 +67,16 @@ pub(crate) fn without(observed: &Observed, machines: &[String]) -> Observed {
     rest.disks.retain(|_, disk| keeps(&disk.meta));
     rest.claims.retain(|_, meta| keeps(meta));
     rest.vms.retain(|_, vm| keeps(&vm.meta));
-    rest.instances.retain(|_, vmi| keeps(&vmi.meta));
+    rest.vmis.retain(|_, vmi| keeps(&vmi.meta));
     rest.certificates.retain(|name, _| !machines.contains(name));
     rest
 }
 
 pub(crate) fn forget_probes(observed: &mut Observed) {
-    observed.guest = Probe::NotAsked;
-    observed.etcd = Probe::NotAsked;
-    observed.guest_services = Probe::NotAsked;
-    observed.endpoint = Probe::NotAsked;
+    observed.guest = Probe::NotProbed;
+    observed.etcd = Probe::NotProbed;
+    observed.guest_services = Probe::NotProbed;
+    observed.endpoint = Probe::NotProbed;
     observed.quorum_lost = false;
 }
 

@@ -128,7 +128,7 @@ impl Simulation<'_> {
         let targets: BTreeMap<String, String> = self.solve(&[], |_, outcome| {
             let moves = match outcome {
                 Outcome::Fits { moves } => moves,
-                Outcome::Short(best) | Outcome::NotKnown(best) => best.moves,
+                Outcome::Short(best) | Outcome::Inconclusive(best) => best.moves,
             };
             moves
                 .into_iter()
@@ -147,8 +147,8 @@ impl Simulation<'_> {
     fn forget_unplaced(&mut self, drained: &[&str]) {
         let unplaced = self.solve(drained, |_, outcome| match outcome {
             Outcome::Fits { .. } => BTreeSet::new(),
-            Outcome::Short(best) | Outcome::NotKnown(best) => {
-                best.homeless.into_iter().map(str::to_owned).collect()
+            Outcome::Short(best) | Outcome::Inconclusive(best) => {
+                best.unplaced.into_iter().map(str::to_owned).collect()
             }
         });
         self.machines.retain(|name, _| !unplaced.contains(name));
@@ -157,11 +157,11 @@ impl Simulation<'_> {
     /// Returns whether the machines selected by `counts` find a host.
     fn check(&self, drained: &[&str], counts: impl Fn(&FleetMachine) -> bool) -> Feasibility {
         self.solve(drained, |what_if, outcome| {
-            let (Outcome::Short(best) | Outcome::NotKnown(best)) = &outcome else {
+            let (Outcome::Short(best) | Outcome::Inconclusive(best)) = &outcome else {
                 return Feasibility::Fits;
             };
             let all = || {
-                best.homeless
+                best.unplaced
                     .iter()
                     .filter_map(|name| self.machines.get(*name))
             };
@@ -172,15 +172,15 @@ impl Simulation<'_> {
             let Some(first) = unplaced.first() else {
                 return Feasibility::Fits;
             };
-            if matches!(outcome, Outcome::NotKnown(_)) {
-                return Feasibility::NotKnown;
+            if matches!(outcome, Outcome::Inconclusive(_)) {
+                return Feasibility::Inconclusive;
             }
             // A new host may be unable to attach existing disks.
             let is_portable = all().all(|machine| machine.requirements.volumes.is_empty());
             Feasibility::Short {
                 why: explain(what_if, best, first),
-                cure: is_portable.then(|| describe(what_if.recommend(best))),
-                homeless: unplaced,
+                recommendation: is_portable.then(|| describe(what_if.recommend(best))),
+                unplaced,
             }
         })
     }

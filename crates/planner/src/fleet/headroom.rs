@@ -122,7 +122,7 @@ fn outcomes<'a>(
 fn unplaced(outcome: &Outcome<'_>) -> usize {
     match outcome {
         Outcome::Fits { .. } => 0,
-        Outcome::Short(shortfall) | Outcome::NotKnown(shortfall) => shortfall.homeless.len(),
+        Outcome::Short(shortfall) | Outcome::Inconclusive(shortfall) => shortfall.unplaced.len(),
     }
 }
 
@@ -150,7 +150,7 @@ fn explain(input: &Input<'_>, what_if: &WhatIf<'_>, shortfall: &Shortfall<'_>) -
     let find = |name: &str| input.machines.iter().find(|machine| machine.name == name);
     let machine = find(
         shortfall
-            .homeless
+            .unplaced
             .iter()
             .max_by_key(|name| name.contains('#'))?,
     )?;

@@ -90,7 +90,7 @@ pub struct Observed {
     /// Number of VMs on the host that belong to no guest cluster.
     pub foreign: usize,
     /// Whether the machines that this drain displaces fit elsewhere.
-    pub foresight: Feasibility,
+    pub feasibility: Feasibility,
 }
 
 /// The Node of the host.
@@ -140,7 +140,7 @@ pub struct Plan {
     /// Status to write after the actions, if any.
     pub status: Option<HostMaintenanceStatus>,
     /// When to requeue.
-    pub look_again: Option<Timestamp>,
+    pub requeue_at: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -240,7 +240,7 @@ pub fn plan(
         return Plan {
             actions: vec![Action::AddFinalizer],
             status: None,
-            look_again: None,
+            requeue_at: None,
         };
     }
     let stage = stage(request, observed, previous);
@@ -266,7 +266,7 @@ pub fn plan(
     };
     let status = report::status(&facts, previous);
     let requeue = match (&stage, status.phase) {
-        (Stage::CapacityUnknown, _) if observed.foresight == Feasibility::NotAsked => {
+        (Stage::CapacityUnknown, _) if observed.feasibility == Feasibility::NotAnalyzed => {
             Some(now + ANALYSIS_POLL_INTERVAL)
         }
         (Stage::InsufficientCapacity(_) | Stage::CapacityUnknown, _) => {
@@ -279,7 +279,7 @@ pub fn plan(
     Plan {
         actions: cordon(request, observed, &stage).into_iter().collect(),
         status: Some(status),
-        look_again: requeue.into_iter().chain(deadline).min(),
+        requeue_at: requeue.into_iter().chain(deadline).min(),
     }
 }
 
@@ -297,7 +297,7 @@ fn finalize(request: &Request, observed: &Observed) -> Plan {
     Plan {
         actions: uncordon.into_iter().chain(finalizer).collect(),
         status: None,
-        look_again: None,
+        requeue_at: None,
     }
 }
 
@@ -315,18 +315,18 @@ fn stage(request: &Request, observed: &Observed, previous: &HostMaintenanceStatu
     if has_started(request, observed, previous) {
         return Stage::Draining(None);
     }
-    match (request.policy, &observed.foresight) {
+    match (request.policy, &observed.feasibility) {
         (CapacityPolicy::Ignore, _)
         | (_, Feasibility::Fits)
-        | (CapacityPolicy::Warn, Feasibility::NotKnown) => Stage::Draining(None),
+        | (CapacityPolicy::Warn, Feasibility::Inconclusive) => Stage::Draining(None),
         (CapacityPolicy::Warn, shortfall @ Feasibility::Short { .. }) => {
             Stage::Draining(report::shortage(shortfall))
         }
         (CapacityPolicy::Enforce, shortfall @ Feasibility::Short { .. }) => {
             Stage::InsufficientCapacity(report::shortage(shortfall).unwrap_or_default())
         }
-        (CapacityPolicy::Enforce, Feasibility::NotKnown)
-        | (CapacityPolicy::Enforce | CapacityPolicy::Warn, Feasibility::NotAsked) => {
+        (CapacityPolicy::Enforce, Feasibility::Inconclusive)
+        | (CapacityPolicy::Enforce | CapacityPolicy::Warn, Feasibility::NotAnalyzed) => {
             Stage::CapacityUnknown
         }
     }

@@ -186,7 +186,7 @@ impl Preview {
                 self.steps.push(step);
             } else {
                 self.blockers
-                    .extend(plan.holds.into_iter().map(|blocker| blocker.message));
+                    .extend(plan.blockers.into_iter().map(|blocker| blocker.message));
                 self.blockers.extend(held_removals(&context));
                 return;
             }

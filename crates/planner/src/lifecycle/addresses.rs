@@ -18,7 +18,7 @@ use crate::model::desired::Pool;
 
 pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     let needs_route = |m: &&MachineView<'_>| {
-        let is_removed = m.is_leaving() && m.vm.is_none() && m.instance.is_none();
+        let is_removed = m.is_leaving() && m.vm.is_none() && m.vmi.is_none();
         let has_service = m.service.is_some_and(|service| !service.meta.deleting);
         has_service && !is_removed
     };
@@ -74,7 +74,7 @@ fn pool_of<'a>(context: &Context<'a>, machine: &MachineView<'_>) -> Option<Cow<'
 }
 
 fn address<'a>(machine: &MachineView<'a>) -> Option<&'a str> {
-    let vmi = machine.instance.filter(|vmi| vmi.phase == "Running")?;
+    let vmi = machine.vmi.filter(|vmi| vmi.phase == "Running")?;
     vmi.address.as_deref()
 }
 

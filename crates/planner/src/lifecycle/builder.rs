@@ -104,23 +104,23 @@ impl PlanBuilder {
     }
 
     pub(crate) fn block(&mut self, reason: Reason, message: impl Into<String>) {
-        self.inner.holds.push(Blocker::wait(reason, message));
+        self.inner.blockers.push(Blocker::wait(reason, message));
     }
 
     pub(crate) fn block_on_user(&mut self, reason: Reason, message: impl Into<String>) {
-        self.inner.holds.push(Blocker::for_user(reason, message));
+        self.inner.blockers.push(Blocker::for_user(reason, message));
     }
 
     /// Adds a blocker unless the plan already has it.
     pub(crate) fn block_once(&mut self, blocker: Blocker) {
-        if !self.inner.holds.contains(&blocker) {
-            self.inner.holds.push(blocker);
+        if !self.inner.blockers.contains(&blocker) {
+            self.inner.blockers.push(blocker);
         }
     }
 
     /// Returns whether an object of another owner has this name, and reports the conflict.
     pub(crate) fn block_if_taken(&mut self, context: &Context<'_>, name: &str) -> bool {
-        let Some(owner) = context.observed.taken.get(name) else {
+        let Some(owner) = context.observed.name_conflicts.get(name) else {
             return false;
         };
         let message = format!(

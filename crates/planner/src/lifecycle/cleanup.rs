@@ -102,10 +102,10 @@ fn delete_leftovers(context: &Context<'_>, plan: &mut PlanBuilder, machine: &Mac
         return;
     }
     // The VM was deleted with `--cascade=orphan`, so nothing else deletes the VMI.
-    if let Some(vmi) = machine.instance {
+    if let Some(vmi) = machine.vmi {
         if !plan.has_disruption() && ensure_drained(context, plan, machine) {
             let reason = format!("the VM of {} was deleted", machine.name);
-            plan.delete(Kind::Instance, &machine.name, &vmi.meta, &reason);
+            plan.delete(Kind::Vmi, &machine.name, &vmi.meta, &reason);
         }
         return;
     }
@@ -132,7 +132,7 @@ fn ensure_out_of_guest(
     if !context.initialised {
         return true;
     }
-    if !machine.asked {
+    if !machine.is_membership_known {
         plan.block(
             Reason::BootstrapFailed,
             format!(

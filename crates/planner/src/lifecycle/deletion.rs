@@ -82,10 +82,10 @@ fn remove(context: &Context<'_>, plan: &mut PlanBuilder, undo_restore: UndoResto
     }
     // VMIs are garbage-collected with their VM, except after `--cascade=orphan`.
     let is_orphaned = |(name, _): &(&String, &Vmi)| !observed.vms.contains_key(*name);
-    for (name, vmi) in observed.instances.iter().filter(is_orphaned) {
-        plan.delete(Kind::Instance, name, &vmi.meta, &reason);
+    for (name, vmi) in observed.vmis.iter().filter(is_orphaned) {
+        plan.delete(Kind::Vmi, name, &vmi.meta, &reason);
     }
-    if !observed.vms.is_empty() || !observed.instances.is_empty() {
+    if !observed.vms.is_empty() || !observed.vmis.is_empty() {
         plan.requeue_at(context.in_seconds(10), "VM shutdown");
         return;
     }
@@ -170,7 +170,7 @@ pub(crate) fn remaining_objects(desired: &Desired, observed: &Observed) -> Vec<S
         .keys()
         .map(|name| format!("VirtualMachine {name}"));
     let vmis = observed
-        .instances
+        .vmis
         .keys()
         .filter(|name| !observed.vms.contains_key(*name))
         .map(|name| format!("VirtualMachineInstance {name}"));

@@ -65,7 +65,7 @@ impl Disruption<'_, '_> {
     fn description(self, context: &Context<'_>) -> &'static str {
         let requests = &context.desired.source.requests.restart;
         let is_requested =
-            requests.get(&self.machine.name) == self.machine.instance.map(|vmi| &vmi.meta.uid);
+            requests.get(&self.machine.name) == self.machine.vmi.map(|vmi| &vmi.meta.uid);
         match (self.reason, eviction::of(context, self.machine)) {
             (DisruptionReason::Evicted, Some(Eviction::Update)) => "KubeVirt update",
             (DisruptionReason::Evicted, Some(Eviction::Rebalancing)) => "rebalancing",
@@ -77,8 +77,8 @@ impl Disruption<'_, '_> {
     /// Returns whether a local PV keeps the removal from beginning, and reports that.
     fn is_held(self, context: &Context<'_>, plan: &mut PlanBuilder) -> bool {
         let Self { machine, reason } = self;
-        let hold = local_volumes::hold(context, machine, reason);
-        let Some(Hold { cause, limit: None }) = hold else {
+        let blocker = local_volumes::hold(context, machine, reason);
+        let Some(Hold { cause, limit: None }) = blocker else {
             return false;
         };
         let action = reason.message(&machine.name, self.description(context));
@@ -118,7 +118,7 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
             selected.push(&disruption.machine.name);
         }
     }
-    plan.inner.departures = Some(removals);
+    plan.inner.removals = Some(removals);
     report_lost_quorum(context, plan);
     report_unreachable_hosts(context, plan);
     report_blocked_evictions(context, plan);
@@ -174,9 +174,9 @@ pub(crate) fn held_removals(context: &Context<'_>) -> impl Iterator<Item = Strin
     let mut plan = PlanBuilder::default();
     selection::next_planned_member(context, &mut plan);
     workers::next_planned(context, &mut plan);
-    let mut holds = plan.inner.holds;
-    holds.dedup_by(|one, other| one.message == other.message);
-    holds.into_iter().map(|blocker| blocker.message)
+    let mut blockers = plan.inner.blockers;
+    blockers.dedup_by(|one, other| one.message == other.message);
+    blockers.into_iter().map(|blocker| blocker.message)
 }
 
 /// Returns the machines of `role` that may be disrupted.
@@ -196,7 +196,7 @@ fn is_disruptable(machine: &MachineView<'_>) -> bool {
 
 /// Returns whether the machine's disruption is already in progress.
 pub(crate) fn has_started(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
-    let launcher = machine.instance.and_then(|i| i.launcher.as_ref());
+    let launcher = machine.vmi.and_then(|i| i.launcher.as_ref());
     machine.is_drained()
         || launcher.is_some_and(|pod| pod.out_since.is_some())
         || context.is_migrating(machine)
@@ -209,7 +209,7 @@ pub(super) fn ensure_withdrawn(
     plan: &mut PlanBuilder,
     machine: &MachineView<'_>,
 ) -> bool {
-    let launcher = machine.instance.and_then(|i| i.launcher.as_ref());
+    let launcher = machine.vmi.and_then(|i| i.launcher.as_ref());
     let is_out = |pod: &Launcher| !pod.serving || machine.vm.is_none_or(|vm| !vm.ready);
     traffic::withdraw(context, plan, machine).is_ok() && launcher.is_none_or(is_out)
 }

@@ -69,7 +69,7 @@ fn apply_route(context: &Context<'_>, plan: &mut PlanBuilder, hostname: Option<S
     if observed
         .route
         .as_ref()
-        .and_then(|live| live.render.as_deref())
+        .and_then(|live| live.manifest_digest.as_deref())
         != route.digest()
     {
         plan.push(Action::Apply(route));

@@ -33,7 +33,7 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     }
     let policy = policies.get(&name);
     let digest = manifests::migration_policy_digest(desired);
-    if policy.and_then(|policy| policy.render.as_ref()) != Some(&digest) {
+    if policy.and_then(|policy| policy.manifest_digest.as_ref()) != Some(&digest) {
         plan.push(Action::Apply(manifests::migration_policy(desired)));
     }
     Flow::Next

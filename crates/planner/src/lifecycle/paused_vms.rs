@@ -20,7 +20,7 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
                 ),
             ),
             Some(Pause::StorageError) => {
-                let event = machine.instance.and_then(|vmi| vmi.warning.as_ref());
+                let event = machine.vmi.and_then(|vmi| vmi.warning.as_ref());
 let volume = event.map(|event| format!(" ({event})"));
                 plan.block_on_user(
                     Reason::StorageError,

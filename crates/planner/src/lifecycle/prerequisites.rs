@@ -51,10 +51,7 @@ pub(crate) fn certificate_authorities(context: &Context<'_>, plan: &mut PlanBuil
         }
         let metadata =
             manifests::secret_metadata(context.desired, &name, secret_purpose::AUTHORITY);
-        plan.push(Action::MintAuthority {
-            authority: ca,
-            metadata,
-        });
+        plan.push(Action::MintAuthority { ca, metadata });
     }
     Flow::Next
 }
@@ -70,7 +67,7 @@ pub(crate) fn endpoint(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     if let Some(address) = previous_cluster_ip(context).filter(|_| service.is_none()) {
         let service = manifests::former_endpoint_service(context.desired, &address);
         plan.push(Action::Create(service));
-    } else if service.and_then(|service| service.render.as_ref()) != Some(&digest)
+    } else if service.and_then(|service| service.manifest_digest.as_ref()) != Some(&digest)
         && !context.observed.is_endpoint_closed()
     {
         let mut object = manifests::applied_endpoint(&desired);

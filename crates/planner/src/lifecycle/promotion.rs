@@ -237,9 +237,11 @@ pub(crate) fn advise(context: &Context<'_>, plan: &mut PlanBuilder) {
     if let Some(edit) = revision::subject(desired)
         && let Some(wait) = desired.calendar().wait(context.now)
     {
-        for hold in &mut plan.inner.holds {
-            if CAUSES.contains(&hold.reason) || own.is_some_and(|own| own.reason == hold.reason) {
-                hold.message = format!("{}. {edit} is not in force. {wait}", hold.message);
+        for blocker in &mut plan.inner.blockers {
+            if CAUSES.contains(&blocker.reason)
+                || own.is_some_and(|own| own.reason == blocker.reason)
+            {
+                blocker.message = format!("{}. {edit} is not in force. {wait}", blocker.message);
             }
         }
     }

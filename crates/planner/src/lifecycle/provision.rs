@@ -104,7 +104,7 @@ fn init_machine<'a>(
     machines: &[(&'a Pool, &'a String)],
 ) -> Option<(&'a Pool, &'a String)> {
     let has_started =
-        |m: &MachineView<'_>| (m.instance.is_some() || m.is_filling_disk()) && !m.is_waiting();
+        |m: &MachineView<'_>| (m.vmi.is_some() || m.is_filling_disk()) && !m.is_waiting();
     if context.initialised || context.machines.values().any(has_started) {
         return None;
     }
@@ -133,7 +133,7 @@ fn poll_interval(context: &Context<'_>, has_new: bool) -> SignedDuration {
         || matches!(context.observed.endpoint, Probe::Unreachable(_));
     let is_changing = has_new || phases().any(is_transitional);
     // Until the first machine runs, there is nothing to probe, and watches report all progress.
-    let is_running = |m: &MachineView<'_>| m.instance.is_some_and(|vmi| vmi.phase == "Running");
+    let is_running = |m: &MachineView<'_>| m.vmi.is_some_and(|vmi| vmi.phase == "Running");
     if is_changing && (context.initialised || context.machines.values().any(is_running)) {
         SignedDuration::from_millis(500)
     } else if is_changing || is_unreachable || phases().any(|phase| phase == Phase::Unhealthy) {

@@ -167,7 +167,12 @@ fn admitted_size(
         Reason::ZoneLossNotSurvived,
         Reason::CapacityUnknown,
     ];
-    if plan.inner.holds.iter().any(|h| reasons.contains(&h.reason)) {
+    if plan
+        .inner
+        .blockers
+        .iter()
+        .any(|h| reasons.contains(&h.reason))
+    {
         return committed;
     }
     let refusal = capacity::refusal(context, &plan.inner.sizes, pool, size - committed);

@@ -150,7 +150,7 @@ fn may_be_host_local(context: &Context<'_>, pool: &Pool, source: &str) -> bool {
         return manifests::local_pvc(desired, desired.image_of(pool)).is_some();
     };
     // A zone may have only one host.
-    volume.reach.as_ref().is_some_and(|reach| {
+    volume.affinity.as_ref().is_some_and(|reach| {
         hosts.iter().filter(|host| reach.matches(host)).count() == 1
             && !reach.terms.iter().flatten().all(|term| is_zonal(&term.of))
     })

@@ -111,7 +111,7 @@ pub(crate) fn certificate_digest(desired: &Desired) -> String {
     let sans = desired.endpoint().cert_sans.iter();
     let sans: BTreeSet<_> = sans.map(|name| address::canonical(name)).collect();
     digest(
-        &json!([sans, desired.certificate_life.as_secs()]).to_string(),
+        &json!([sans, desired.certificate_validity.as_secs()]).to_string(),
         8,
     )
 }

@@ -79,7 +79,9 @@ pub(crate) fn admit<'a>(desired: &Desired, observed: &'a Observed) -> Vec<Admiss
             let address = granted.or_else(|| refusal.as_ref().and(held_address(live?.1)));
             let mut manifest = manifest(desired, &name, service, address);
             let held = live.map_or(0, |(_, live)| port_count(live));
-            let applied = live.map_or("", |(_, live)| live.render.as_deref().unwrap_or(""));
+            let applied = live.map_or("", |(_, live)| {
+                live.manifest_digest.as_deref().unwrap_or("")
+            });
             let is_unchanged =
                 manifest.body["metadata"]["annotations"][RENDER] == applied.trim_end_matches(FIXED);
             // A mirror that keeps its address must stay in that address's pool.
@@ -154,7 +156,7 @@ fn obstacle(observed: &Observed, service: &GuestService, name: &str) -> Option<S
             port.port
         ));
     }
-    let owner = observed.taken.get(name)?;
+    let owner = observed.name_conflicts.get(name)?;
     Some(format!(
         "The infrastructure Service name {name} is taken by {owner}: rename this Service"
     ))
@@ -255,7 +257,7 @@ pub(crate) fn manifests(desired: &Desired, observed: &Observed) -> impl Iterator
 
 /// Returns whether this manifest is the one that was last applied.
 pub(crate) fn is_applied(manifest: &Object, live: &Service) -> bool {
-    manifest.body["metadata"]["annotations"][RENDER].as_str() == live.render.as_deref()
+    manifest.body["metadata"]["annotations"][RENDER].as_str() == live.manifest_digest.as_deref()
 }
 
 fn pending(observed: &Observed, mirror: &str) -> String {

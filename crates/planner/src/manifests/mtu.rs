@@ -25,7 +25,7 @@ pub fn machine(desired: &Desired, status: &GuestClusterStatus) -> Option<u16> {
 
 /// Returns `MACHINE=ADDRESS` by host. The oldest VMI is chosen, because it is least likely to be booting.
 pub(crate) fn targets(observed: &Observed) -> BTreeMap<&str, String> {
-    let mut vmis: Vec<_> = observed.instances.iter().collect();
+    let mut vmis: Vec<_> = observed.vmis.iter().collect();
     vmis.retain(|(_, vmi)| vmi.phase == "Running" && !vmi.meta.deleting);
     vmis.sort_by_key(|(_, vmi)| vmi.meta.created);
     let mut targets = BTreeMap::new();

@@ -54,9 +54,9 @@ fn restricts_egress(desired: &Desired) -> bool {
     requested(desired).is_some_and(|isolation| isolation.restrict_egress)
 }
 
-pub(crate) fn pod_ranges(desired: &Desired, observed: &Observed) -> Vec<Cidr> {
-    let configured = desired.settings.infra_pod_ranges.iter();
-    Cidr::aggregate(configured.chain(&observed.infra.pod_ranges).copied())
+pub(crate) fn pod_cidrs(desired: &Desired, observed: &Observed) -> Vec<Cidr> {
+    let configured = desired.settings.infra_pod_cidrs.iter();
+    Cidr::aggregate(configured.chain(&observed.infra.pod_cidrs).copied())
 }
 
 /// Skips a rule without a peer, which would allow everyone.

@@ -36,7 +36,7 @@ pub struct Plan {
     /// Actions in execution order. [`Action::depends_on`] says what a failure holds up.
     pub actions: Vec<Action>,
     /// Reasons why the plan makes no further progress.
-    pub holds: Vec<Blocker>,
+    pub blockers: Vec<Blocker>,
     /// When to reconcile again if nothing changes.
     pub requeue: Requeue,
     /// The add-ons to keep in sync. `None` stops syncing, and prunes nothing.
@@ -46,7 +46,7 @@ pub struct Plan {
     /// Target size of each pool. Empty if planning stopped earlier.
     pub sizes: BTreeMap<String, u32>,
     /// Machines being permanently removed. `None` if planning stopped earlier.
-    pub departures: Option<BTreeMap<String, DisruptionReason>>,
+    pub removals: Option<BTreeMap<String, DisruptionReason>>,
     /// Machines that are being evicted, or cannot be.
     pub evictions: BTreeMap<String, guestcluster_api::status::MachineEviction>,
     /// Workers whose eviction waits for the availability budget.
@@ -89,7 +89,7 @@ pub struct Blocker {
     /// Message with the object, the cause and the next step.
     pub message: String,
     /// Whether manual intervention is needed.
-    pub needs_person: bool,
+    pub needs_intervention: bool,
 }
 
 impl Blocker {
@@ -97,13 +97,13 @@ impl Blocker {
         Self {
             reason,
             message: message.into(),
-            needs_person: false,
+            needs_intervention: false,
         }
     }
 
     pub(crate) fn for_user(reason: Reason, message: impl Into<String>) -> Self {
         let mut blocker = Self::wait(reason, message);
-        blocker.needs_person = true;
+        blocker.needs_intervention = true;
         blocker
     }
 }
@@ -229,7 +229,7 @@ pub enum Action {
     /// Create a CA Secret. An existing Secret is never overwritten.
     MintAuthority {
         /// The CA to generate.
-        authority: CaKind,
+        ca: CaKind,
         /// Metadata of the Secret.
         metadata: Value,
     },

@@ -37,9 +37,9 @@ pub use read_only::InForce;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Settings {
     /// Infrastructure Pod CIDRs, in addition to those on its Nodes.
-    pub infra_pod_ranges: Vec<Cidr>,
+    pub infra_pod_cidrs: Vec<Cidr>,
     /// Infrastructure Service CIDRs, in addition to its ServiceCIDR objects.
-    pub infra_service_ranges: Vec<Cidr>,
+    pub infra_service_cidrs: Vec<Cidr>,
     /// UDP ports of the infrastructure's overlay network.
     pub infra_overlay_ports: Vec<u16>,
     /// The MTU of the pod network, where it is below that of a Pod's interface.
@@ -118,9 +118,9 @@ pub struct Desired {
     /// `spec.network`, unparsed.
     pub network: GuestNetwork,
     /// Pod CIDR.
-    pub pod_range: Cidr,
+    pub pod_cidr: Cidr,
     /// Service CIDR.
-    pub service_range: Cidr,
+    pub service_cidr: Cidr,
     /// The CNI to install.
     pub cni: Cni,
     /// Whether kubeadm installs kube-proxy.
@@ -128,7 +128,7 @@ pub struct Desired {
     /// The user's add-ons.
     pub manifests: Vec<AddonManifest>,
     /// Validity period of machine certificates.
-    pub certificate_life: SignedDuration,
+    pub certificate_validity: SignedDuration,
     /// Deletion protection.
     pub protected: bool,
     /// Whether disks are retained on deletion.
@@ -211,7 +211,7 @@ fn kubeadm_timeout(spec: &GuestClusterSpec) -> SignedDuration {
     SignedDuration::from_secs(seconds.unwrap_or(guestcluster_bootstrap::DEFAULT_KUBEADM_TIMEOUT))
 }
 
-fn certificate_life(spec: &GuestClusterSpec, errors: &mut Vec<String>) -> SignedDuration {
+fn certificate_validity(spec: &GuestClusterSpec, errors: &mut Vec<String>) -> SignedDuration {
     let period = &spec.control_plane.certificate_validity_period;
     period.parse().unwrap_or_else(|_| {
             errors.push(format!(
@@ -254,9 +254,9 @@ impl Desired {
                 Cidr::default()
             })
         };
-        let pod_range = parse_cidr("spec.network.podCIDR", &spec.network.pod_cidr);
-        let service_range = parse_cidr("spec.network.serviceCIDR", &spec.network.service_cidr);
-        let validity = certificate_life(spec, &mut errors);
+        let pod_cidr = parse_cidr("spec.network.podCIDR", &spec.network.pod_cidr);
+        let service_cidr = parse_cidr("spec.network.serviceCIDR", &spec.network.service_cidr);
+        let validity = certificate_validity(spec, &mut errors);
         validation::check_cluster(cluster, &mut errors);
         reservations::check(spec, &mut errors);
         let pools = pool::pools(spec, cluster.status.as_ref(), &mut errors);
@@ -278,12 +278,12 @@ impl Desired {
             security: security(cluster),
             pools,
             network: spec.network.clone(),
-            pod_range,
-            service_range,
+            pod_cidr,
+            service_cidr,
             cni: spec.addons.cni,
             kube_proxy: spec.addons.kube_proxy != Some(false),
             manifests: spec.addons.manifests.clone(),
-            certificate_life: validity,
+            certificate_validity: validity,
             protected: cluster.is_protected(),
             disks: spec.deletion.disks,
             capacity_policy: spec.capacity_policy,

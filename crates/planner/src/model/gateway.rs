@@ -51,7 +51,7 @@ pub struct Route {
     /// Identity.
     pub meta: Meta,
     /// Digest of the last applied manifest.
-    pub render: Option<String>,
+    pub manifest_digest: Option<String>,
     /// The Gateway has accepted it.
     pub is_accepted: bool,
     /// Why the Gateway does not serve it.

@@ -21,7 +21,7 @@ pub struct Measurement {
 impl Measurement {
     /// Parses a log line. The guest controls it, so only numbers and known machines are kept.
     pub fn parse(line: &str, observed: &Observed) -> Option<Self> {
-        let host = |machine: &str| observed.instances.get(machine)?.host.clone();
+        let host = |machine: &str| observed.vmis.get(machine)?.host.clone();
         let mut words = line.split_whitespace();
         let (source, machine) = (host(words.next()?)?, words.next()?.parse().ok()?);
         let path = |word: &str| {

@@ -14,17 +14,17 @@ pub enum Feasibility {
     /// Some machines fit nowhere.
     Short {
         /// Those machines as `namespace/name`, sorted.
-        homeless: Vec<String>,
+        unplaced: Vec<String>,
         /// Why the remaining hosts reject them.
         why: String,
         /// Suggested remedy, if there is a simple one.
-        cure: Option<String>,
+        recommendation: Option<String>,
     },
     /// The bounded search was inconclusive.
-    NotKnown,
+    Inconclusive,
     /// Not analysed yet, or the host is unknown.
     #[default]
-    NotAsked,
+    NotAnalyzed,
 }
 
 /// N+1 results for a fleet.
@@ -46,9 +46,9 @@ pub struct GuestAnalysis {
     /// Host failures that would leave one of its machines unplaced, by host.
     pub losses: BTreeMap<String, Loss>,
     /// Hosts of the guest for which the analysis was inconclusive, sorted.
-    pub not_known: Vec<String>,
+    pub inconclusive: Vec<String>,
     /// Hosts of the guest that exceed the tenant's `maxPerHost`, sorted.
-    pub crowds: Vec<TenantCapViolation>,
+    pub cap_violations: Vec<TenantCapViolation>,
     /// Zone results, if the guest asks for them.
     pub zones: Option<Zones>,
 }
@@ -61,18 +61,18 @@ pub struct Zones {
     /// Zone failures that would leave one of its machines unplaced, by zone.
     pub losses: BTreeMap<String, Loss>,
     /// Zones for which the analysis was inconclusive, sorted.
-    pub not_known: Vec<String>,
+    pub inconclusive: Vec<String>,
 }
 
 /// A host or zone failure that leaves machines of a guest unplaced.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Loss {
     /// The unplaced machines as `namespace/name`, sorted.
-    pub homeless: Vec<String>,
+    pub unplaced: Vec<String>,
     /// Why the first of them fits nowhere.
     pub why: String,
     /// Suggested remedy.
-    pub cure: Option<String>,
+    pub recommendation: Option<String>,
 }
 
 /// A host that runs more of a tenant's machines than `maxPerHost` allows.
@@ -90,7 +90,7 @@ pub struct TenantCapViolation {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FleetView {
     /// This guest's results. `None` if none of its machines needs a host.
-    pub outlook: Option<GuestAnalysis>,
+    pub analysis: Option<GuestAnalysis>,
     /// The analysed fleet, including this guest.
     pub fleet: Arc<Fleet>,
 }
@@ -146,7 +146,7 @@ impl Zones {
 
 fn worst(losses: &BTreeMap<String, Loss>) -> Option<(&String, &Loss)> {
     let losses = losses.iter().rev();
-    losses.max_by_key(|(_, loss)| loss.homeless.len())
+    losses.max_by_key(|(_, loss)| loss.unplaced.len())
 }
 
 impl Analysis {
@@ -181,8 +181,8 @@ fn keep_messages(
     previous: &BTreeMap<String, Feasibility>,
 ) {
     for (lost, result) in results {
-        if let Some(old @ Feasibility::Short { homeless, .. }) = previous.get(lost)
-            && matches!(&*result, Feasibility::Short { homeless: new, .. } if new == homeless)
+        if let Some(old @ Feasibility::Short { unplaced, .. }) = previous.get(lost)
+            && matches!(&*result, Feasibility::Short { unplaced: new, .. } if new == unplaced)
         {
             *result = old.clone();
         }
@@ -192,7 +192,7 @@ fn keep_messages(
 fn keep_loss_messages(losses: &mut BTreeMap<String, Loss>, previous: &BTreeMap<String, Loss>) {
     for (lost, loss) in losses {
         let before = previous.get(lost);
-        if let Some(before) = before.filter(|before| before.homeless == loss.homeless) {
+        if let Some(before) = before.filter(|before| before.unplaced == loss.unplaced) {
             *loss = before.clone();
         }
     }
@@ -227,7 +227,7 @@ pub struct Fleet {
     /// `maxPerHost` by tenant. Other tenants are unlimited.
     pub caps: BTreeMap<String, usize>,
     /// Guests with `capacityScope: Zone`, as `namespace/name`.
-    pub zones_asked_by: BTreeSet<String>,
+    pub zones_required_by: BTreeSet<String>,
     /// The host label of their zones, by guest. Default: the standard one.
     pub zone_keys: BTreeMap<String, String>,
 }

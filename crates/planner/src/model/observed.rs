@@ -58,7 +58,7 @@ pub enum Probe<T> {
     Unreachable(String),
     /// No probe was made.
     #[default]
-    NotAsked,
+    NotProbed,
 }
 
 impl<T> Probe<T> {
@@ -66,7 +66,7 @@ impl<T> Probe<T> {
     pub const fn known(&self) -> Option<&T> {
         match self {
             Self::Known(value) => Some(value),
-            Self::Unreachable(_) | Self::NotAsked => None,
+            Self::Unreachable(_) | Self::NotProbed => None,
         }
     }
 }
@@ -101,7 +101,7 @@ pub struct Observed {
     /// VirtualMachines of this cluster, by name.
     pub vms: BTreeMap<String, Vm>,
     /// VMIs of this cluster, by name.
-    pub instances: BTreeMap<String, Vmi>,
+    pub vmis: BTreeMap<String, Vmi>,
     /// Migrations that the operator created, by name.
     pub migrations: BTreeMap<String, Migration>,
     /// MigrationPolicies of this cluster, by name. `None` if the CRD is not installed.
@@ -116,7 +116,7 @@ pub struct Observed {
     /// A guest of the same name that an earlier GuestCluster left behind.
     pub predecessor: Option<Predecessor>,
     /// Name conflicts: each needed name, with the foreign object that has it.
-    pub taken: BTreeMap<String, String>,
+    pub name_conflicts: BTreeMap<String, String>,
     /// Errors of writes that keep failing, by [`Action::id`](crate::model::action::Action::id).
     pub rejections: BTreeMap<String, String>,
     /// Why a system component of the guest does not start.
@@ -204,7 +204,10 @@ impl Observed {
 
     /// Returns whether a revocation has taken the backends from the endpoint Service.
     pub(crate) fn is_endpoint_closed(&self) -> bool {
-        let mut digests = self.services.values().flat_map(|service| &service.render);
+        let mut digests = self
+            .services
+            .values()
+            .flat_map(|service| &service.manifest_digest);
         digests.any(|digest| digest.starts_with(labels::ENDPOINT_CLOSED))
     }
 
@@ -242,7 +245,7 @@ impl Observed {
     pub fn guest_pods_mut(&mut self) -> impl Iterator<Item = &mut GuestPod> {
         let guest = match &mut self.guest {
             Probe::Known(guest) => Some(guest),
-            Probe::Unreachable(_) | Probe::NotAsked => None,
+            Probe::Unreachable(_) | Probe::NotProbed => None,
         };
         guest
             .into_iter()
@@ -269,7 +272,7 @@ pub struct Predecessor {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Certificate {
     /// Expiry time.
-    pub ends: Timestamp,
+    pub not_after: Timestamp,
     /// SANs.
     pub names: BTreeSet<String>,
 }
@@ -288,9 +291,9 @@ pub struct Infra {
     /// namespace. Collected only for a guest with fixed addresses.
     pub held_addresses: Vec<(String, Option<String>)>,
     /// Pod CIDRs. Empty if unknown.
-    pub pod_ranges: Vec<Cidr>,
+    pub pod_cidrs: Vec<Cidr>,
     /// Service CIDRs. Empty if unknown.
-    pub service_ranges: Vec<Cidr>,
+    pub service_cidrs: Vec<Cidr>,
     /// Installed KubeVirt release; `None` if there is none.
     pub kubevirt: Option<String>,
     /// KubeVirt lacks the feature gate that it needs to enlarge disk files.
@@ -319,9 +322,9 @@ pub struct Infra {
     pub usage: Usage,
     /// This cluster's share of `usage`, one entry per launcher Pod: two for a migrating machine,
     /// none for a stopped one.
-    pub holdings: Vec<Allocation>,
+    pub allocations: Vec<Allocation>,
     /// Hosts under active maintenance, with their capacity policies.
-    pub emptied: BTreeMap<String, CapacityPolicy>,
+    pub draining_hosts: BTreeMap<String, CapacityPolicy>,
     /// Capacity results of those hosts, which account for the machines of all guests.
     pub drains: BTreeMap<String, Feasibility>,
     /// Hosts that run or ran a machine of this cluster, and whose drain is now forced.
@@ -433,7 +436,7 @@ pub struct Service {
     /// `loadBalancerSourceRanges`.
     pub source_ranges: Vec<String>,
     /// Digest of the last applied manifest.
-    pub render: Option<String>,
+    pub manifest_digest: Option<String>,
     /// For a machine's Service with a selector: the addresses in Kubernetes' own EndpointSlices.
     pub selected: Option<Vec<String>>,
 }

@@ -174,7 +174,7 @@ pub struct CsiObject {
     /// Identity.
     pub meta: Meta,
     /// Digest of the last applied manifest.
-    pub render: Option<String>,
+    pub manifest_digest: Option<String>,
 }
 
 /// Returns the volume feature gates that are off, given KubeVirt's version and `spec.configuration`.

@@ -57,7 +57,7 @@ impl StoredGuest {
     pub fn isolate(&mut self, desired: &Desired) {
         let policy = manifests::network_policy::network_policy(desired, &self.observed).unwrap();
         let live = self.observed.network_policies.entry(policy.name);
-        live.or_default().render = annotation(&policy.body, RENDER);
+        live.or_default().manifest_digest = annotation(&policy.body, RENDER);
     }
 
     /// Leaves out annotations of Secrets and VMs, with which an upgrade may migrate its records, and
@@ -135,12 +135,12 @@ pub fn add(observed: &mut Observed, object: &Value) {
         "Service" => {
             let service = observed.services.entry(name).or_default();
             service.selected = meta.machine.as_ref().map(|_| Vec::new());
-            (service.meta, service.render) = (meta, render);
+            (service.meta, service.manifest_digest) = (meta, render);
             service.cluster_ip = text(&spec["clusterIP"]);
         }
         "NetworkPolicy" => {
             let policy = observed.network_policies.entry(name).or_default();
-            (policy.meta, policy.render) = (meta, render);
+            (policy.meta, policy.manifest_digest) = (meta, render);
         }
         "VolumeSnapshot" => {
             let snapshot = observed
@@ -178,7 +178,7 @@ fn add_controller_object(observed: &mut Observed, name: String, object: &Value) 
         .unwrap();
     let live = CsiObject {
         meta: meta(object),
-        render: annotation(object, RENDER),
+        manifest_digest: annotation(object, RENDER),
     };
     if kind == MachineSet {
         let size = from_value(object["spec"]["replicas"].clone()).unwrap();
@@ -267,7 +267,7 @@ fn run(observed: &mut Observed, stored: &Value) {
                 ..EtcdMember::default()
             });
         }
-        observed.instances.insert(name.clone(), vmi);
+        observed.vmis.insert(name.clone(), vmi);
     }
     (observed.guest, observed.etcd) = (Probe::Known(guest), Probe::Known(etcd));
 }

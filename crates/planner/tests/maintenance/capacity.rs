@@ -102,9 +102,9 @@ fn machine_stays_if_another_guest_gets_the_capacity() {
     let mut world = settled(1, 0);
     let host = host_of(&world, "prod-cp-1").unwrap();
     let short = Feasibility::Short {
-        homeless: vec!["tenant-a/prod-cp-1".to_owned()],
+        unplaced: vec!["tenant-a/prod-cp-1".to_owned()],
         why: String::new(),
-        cure: None,
+        recommendation: None,
     };
     world.infra_mut().drains.insert(host.clone(), short);
     world.start_maintenance(&host, CapacityPolicy::Warn);

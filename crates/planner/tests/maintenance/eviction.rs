@@ -23,12 +23,12 @@ pub fn settled(control_plane: i32, workers: i32) -> World {
 }
 
 pub fn host_of(world: &World, machine: &str) -> Option<String> {
-    world.observe().instances.get(machine)?.host.clone()
+    world.observe().vmis.get(machine)?.host.clone()
 }
 
 pub fn is_empty(world: &World, host: &str) -> bool {
     let observed = world.observe();
-    let mut vmis = observed.instances.values();
+    let mut vmis = observed.vmis.values();
     vmis.all(|vmi| vmi.host.as_deref() != Some(host))
 }
 
@@ -77,7 +77,7 @@ fn eviction_without_target_follows_policy(#[case] policy: CapacityPolicy, #[case
     assert_eq!(is_empty(&world, &host), evicted, "{}", world.log());
     let report = eviction_status(&world.status(), "prod-cp-2");
     assert_eq!(
-        matches!(report, EvictionStatus::Stays(_)),
+        matches!(report, EvictionStatus::Blocked(_)),
         !evicted,
         "{report:?}"
     );
@@ -124,7 +124,7 @@ fn cancelled_maintenance_restores_service() {
     world.start_maintenance(&host, CapacityPolicy::Enforce);
     let is_out = |world: &World| {
         let observed = world.observe();
-        let launcher = observed.instances["prod-cp-1"].launcher.as_ref();
+        let launcher = observed.vmis["prod-cp-1"].launcher.as_ref();
         launcher.is_some_and(|pod| !pod.serving)
     };
     assert!(
@@ -146,7 +146,7 @@ fn eviction_waits_for_quorum_with_cancel_hint(#[case] age: i64, #[case] reason: 
     let world = settled(3, 0);
     let (mut observed, name) = (world.observe(), "prod-cp-1");
     guestcluster_testkit::build::evict(&mut observed, name);
-    let vmi = observed.instances.get_mut(name).unwrap();
+    let vmi = observed.vmis.get_mut(name).unwrap();
     vmi.evicted_since = Some(world.now() - SignedDuration::from_secs(age));
     let Probe::Known(etcd) = &mut observed.etcd else {
         panic!("{:?}", observed.etcd);
@@ -156,7 +156,7 @@ fn eviction_waits_for_quorum_with_cancel_hint(#[case] age: i64, #[case] reason: 
     let desired = Desired::parse(world.cluster().unwrap(), &Settings::default()).unwrap();
     let plan = plan(&desired, &observed, &world.status(), world.now());
     assert!(!plan.actions.iter().any(Action::disruptive), "{plan:#?}");
-    let mut blockers = plan.holds.iter();
+    let mut blockers = plan.blockers.iter();
     let blocker = blockers.find(|blocker| blocker.reason == reason).unwrap();
     let has_hint = blocker
         .message
@@ -167,13 +167,13 @@ fn eviction_waits_for_quorum_with_cancel_hint(#[case] age: i64, #[case] reason: 
         condition.message.clear();
     }
     let progress = eviction_status(&status, name);
-    let EvictionStatus::Waits(detail) = &progress else {
+    let EvictionStatus::Waiting(detail) = &progress else {
         panic!("{progress:?}");
     };
     assert!(detail.starts_with("waiting for etcd member"), "{detail}");
     assert_eq!(
         eviction_status(&status, "prod-cp-3"),
-        EvictionStatus::Nothing
+        EvictionStatus::NotStarted
     );
 }
 
@@ -183,7 +183,7 @@ fn eviction_waits_for_quorum_with_cancel_hint(#[case] age: i64, #[case] reason: 
 fn cancelled_eviction_restores_service() {
     let mut world = settled(3, 0);
     let host = host_of(&world, "prod-cp-1").unwrap();
-    let vmi = world.observe().instances["prod-cp-1"].meta.uid.clone();
+    let vmi = world.observe().vmis["prod-cp-1"].meta.uid.clone();
     let at = world
         .observe()
         .infra
@@ -193,18 +193,18 @@ fn cancelled_eviction_restores_service() {
     world.step(Step::Drain(at.unwrap()));
     let is_out = |world: &World| {
         let observed = world.observe();
-        let launcher = observed.instances["prod-cp-1"].launcher.as_ref();
+        let launcher = observed.vmis["prod-cp-1"].launcher.as_ref();
         launcher.is_some_and(|pod| !pod.serving)
     };
     let ran = world.run_until(MAX_TICKS, |world, _| is_out(world));
     assert!(ran, "{}", world.log());
     world.step(Step::Uncordon(at.unwrap()));
-    let marked = &world.observe().instances["prod-cp-1"].evicted_from;
+    let marked = &world.observe().vmis["prod-cp-1"].evicted_from;
     assert!(marked.is_some(), "uncordoning leaves the mark");
     world.cancel_eviction("prod-cp-1");
     assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
     assert!(!is_out(&world), "{}", world.log());
-    assert_eq!(world.observe().instances["prod-cp-1"].meta.uid, vmi);
+    assert_eq!(world.observe().vmis["prod-cp-1"].meta.uid, vmi);
 }
 
 /// A PDB blocks the worker's drain, which started `age` seconds ago.
@@ -229,7 +229,7 @@ fn stuck_eviction_reports_cancel_hint(#[case] age: i64, #[case] reason: Reason) 
     guest.pods.insert(name.to_owned(), vec![pod]);
     let desired = Desired::parse(world.cluster().unwrap(), &Settings::default()).unwrap();
     let plan = plan(&desired, &observed, &world.status(), world.now());
-    let mut blockers = plan.holds.iter();
+    let mut blockers = plan.blockers.iter();
     let blocker = blockers.find(|blocker| blocker.reason == reason).unwrap();
     assert!(
         blocker.message.contains("disruption budget web"),
@@ -242,13 +242,13 @@ fn stuck_eviction_reports_cancel_hint(#[case] age: i64, #[case] reason: Reason) 
         condition.message.clear();
     }
     let progress = eviction_status(&status, name);
-    let EvictionStatus::Waits(detail) = &progress else {
+    let EvictionStatus::Waiting(detail) = &progress else {
         panic!("{progress:?}");
     };
     assert!(detail.starts_with("waiting for its drain"), "{detail}");
     assert_eq!(
         eviction_status(&status, "prod-cp-1"),
-        EvictionStatus::Nothing
+        EvictionStatus::NotStarted
     );
 }
 
@@ -315,7 +315,7 @@ fn pending_member_does_not_block_worker_eviction() {
     let at = hosts.iter().position(|h| h.name == host);
     world.step(Step::Drain(at.unwrap()));
     let member_waits = |world: &World| {
-        let worker = world.observe().instances.remove("prod-general-1");
+        let worker = world.observe().vmis.remove("prod-general-1");
         let runs = worker.is_some_and(|vmi| vmi.phase == "Running");
         host_of(world, "prod-cp-1").is_none() && runs
     };
@@ -335,7 +335,7 @@ fn machines_that_will_not_move_are_stuck() {
     let (_, unmanaged) = world.dry_run_with(&observed);
     assert_eq!(
         eviction_status(&unmanaged, "prod-cp-1"),
-        EvictionStatus::Nothing
+        EvictionStatus::NotStarted
     );
     let errors = SpecErrors(vec!["invalid".to_owned()]);
     let invalid = report::invalid(
@@ -354,7 +354,7 @@ fn machines_that_will_not_move_are_stuck() {
     ] {
         let status = eviction_status(&status, "prod-general-1");
         assert!(
-            matches!(&status, EvictionStatus::Stays(why) if why.contains(cause)),
+            matches!(&status, EvictionStatus::Blocked(why) if why.contains(cause)),
             "{status:?}"
         );
     }
@@ -370,7 +370,7 @@ fn every_machine_without_another_host_is_stuck() {
     for machine in ["prod-cp-1", "prod-general-1", "prod-general-2"] {
         let status = eviction_status(&world.status(), machine);
         assert!(
-            matches!(status, EvictionStatus::Stays(_)),
+            matches!(status, EvictionStatus::Blocked(_)),
             "{machine}: {status:?}"
         );
     }

@@ -107,13 +107,13 @@ fn forced_drains_keep_quorum(#[values(false, true)] paused: bool) {
     );
     let observed = world.observe();
     assert!(observed.etcd.known().is_some());
-    let address = observed.instances["prod-cp-1"].address.as_slice();
+    let address = observed.vmis["prod-cp-1"].address.as_slice();
     assert_eq!(
         observed.services["prod-cp-1"].selected.as_deref(),
         Some(address)
     );
     let status = eviction_status(&world.dry_run().1, "prod-cp-3");
-    assert!(matches!(status, EvictionStatus::Waits(_)), "{status:?}");
+    assert!(matches!(status, EvictionStatus::Waiting(_)), "{status:?}");
 }
 
 #[test]

@@ -27,18 +27,18 @@ fn settle(world: &mut World) {
 }
 
 fn host_of(world: &World, machine: &str) -> Option<String> {
-    world.observe().instances.get(machine)?.host.clone()
+    world.observe().vmis.get(machine)?.host.clone()
 }
 
 fn vmi_uid(world: &World, machine: &str) -> String {
     let observed = world.observe();
-    observed.instances[machine].meta.uid.clone()
+    observed.vmis[machine].meta.uid.clone()
 }
 
 fn is_migrating(world: &World) -> bool {
     let observed = world.observe();
     let mut migrations = observed.migrations.values();
-    migrations.any(|migration| migration.progress == Progress::Moves)
+    migrations.any(|migration| migration.progress == Progress::Running)
 }
 
 /// Drains the host of [`MACHINE`] until `done`, and returns the actions taken.
@@ -65,7 +65,7 @@ fn run(world: &mut World, done: impl Fn(&World) -> bool) -> Vec<Action> {
 }
 
 fn is_stop(action: &Action) -> bool {
-    matches!(action, Action::Delete { object, .. } if object.kind == Kind::Instance)
+    matches!(action, Action::Delete { object, .. } if object.kind == Kind::Vmi)
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn live_migrates_without_draining_node() {
         let drains = |action: &Action| matches!(action, Action::SetDrain { .. });
         assert!(!actions.iter().any(drains), "{actions:#?}");
         settle(&mut world);
-        let pod = world.observe().instances[MACHINE].launcher.clone();
+        let pod = world.observe().vmis[MACHINE].launcher.clone();
         assert!(pod.is_some_and(|pod| pod.serving));
         return;
     }
@@ -153,7 +153,7 @@ fn stuck_migration_falls_back_to_restart() {
     assert!(actions.iter().any(ruled_out), "{actions:#?}");
     run(&mut world, |world| {
         let observed = world.observe();
-        let now = observed.instances.get(MACHINE);
+        let now = observed.vmis.get(MACHINE);
         now.is_some_and(|now| now.meta.uid != vmi && now.host.is_some())
     });
     settle(&mut world);
@@ -196,7 +196,7 @@ fn low_bandwidth_skips_migration_and_is_reported() {
     let vmi = vmi_uid(&world, MACHINE);
     let actions = drain(&mut world, |world| {
         let observed = world.observe();
-        let now = observed.instances.get(MACHINE);
+        let now = observed.vmis.get(MACHINE);
         now.is_some_and(|now| now.meta.uid != vmi)
     });
     assert!(actions.iter().any(is_stop), "{}", world.log());
@@ -208,7 +208,7 @@ fn skips_migration_without_target_host() {
     let mut world = settled(3, 0);
     let observed = world.observe();
     let is_free = |host: &&guestcluster_capacity::Host| {
-        let mut all = observed.instances.values();
+        let mut all = observed.vmis.values();
         all.all(|vmi| vmi.host.as_ref() != Some(&host.name))
     };
     let free = observed.infra.hosts.iter().position(|host| is_free(&host));
@@ -226,23 +226,23 @@ fn waits_for_external_migration() {
     let world = settled(3, 0);
     let mut observed = world.observe();
     let source = host_of(&world, MACHINE).unwrap();
-    observed.infra.emptied = [(source.clone(), CapacityPolicy::Enforce)].into();
+    observed.infra.draining_hosts = [(source.clone(), CapacityPolicy::Enforce)].into();
     let hosts = observed.infra.hosts.iter().map(|host| host.name.clone());
     let mut hosts = hosts.filter(|host| *host != source);
-    let allocation = observed.infra.holdings.iter();
+    let allocation = observed.infra.allocations.iter();
     let allocation = allocation
         .filter(|allocation| allocation.machine == MACHINE)
         .cloned();
     for mut allocation in allocation.collect::<Vec<_>>() {
         allocation.host = hosts.next_back().unwrap();
-        observed.infra.holdings.push(allocation);
+        observed.infra.allocations.push(allocation);
     }
     let (plan, _) = world.dry_run_with(&observed);
     assert!(plan.actions.is_empty(), "{:#?}", plan.actions);
     let waits = |blocker: &guestcluster_planner::model::action::Blocker| {
         blocker.message.contains("that the operator did not start")
     };
-    assert!(plan.holds.iter().any(waits), "{:#?}", plan.holds);
+    assert!(plan.blockers.iter().any(waits), "{:#?}", plan.blockers);
 }
 
 #[test]
@@ -255,7 +255,7 @@ fn fixes_colocation_after_migration() {
     let are_apart = |world: &World| {
         let observed = world.observe();
         let hosts: BTreeSet<_> = observed
-            .instances
+            .vmis
             .values()
             .filter_map(|i| i.host.clone())
             .collect();
@@ -349,12 +349,12 @@ fn a_forced_worker_does_not_wait_for_the_queue() {
     let deleted = deletions_while_queued(|observed, host| {
         observed
             .infra
-            .emptied
+            .draining_hosts
             .insert(host.clone(), CapacityPolicy::Ignore);
         observed.infra.forced.insert(host);
     });
     assert!(
-        matches!(&deleted[..], [(Kind::Instance, name)] if name.contains("general")),
+        matches!(&deleted[..], [(Kind::Vmi, name)] if name.contains("general")),
         "{deleted:?}"
     );
 }

@@ -31,7 +31,7 @@ fn machine_stays_with_its_local_disk() {
     assert_eq!(host_of(&world, WORKER), Some(host));
     let status = eviction_status(&world.status(), WORKER);
     assert!(
-        matches!(&status, EvictionStatus::Stays(why) if why.contains("PV node affinity")),
+        matches!(&status, EvictionStatus::Blocked(why) if why.contains("PV node affinity")),
         "{status:?}"
     );
 }
@@ -54,7 +54,7 @@ fn remediation_waits_while_a_host_has_the_disk() {
     let host = pin(&mut world, WORKER);
     let is_timed = |world: &World| {
         let mut observed = world.observe();
-        let vmi = observed.instances.get_mut(WORKER).unwrap();
+        let vmi = observed.vmis.get_mut(WORKER).unwrap();
         (vmi.host, vmi.phase) = (None, "Scheduling".to_owned());
         let (_, status) = world.dry_run_with(&observed);
         recorded(&status).any(|machine| machine.unhealthy_since.is_some())

@@ -56,8 +56,8 @@ fn deletes_attachment_of_a_missing_volume(
 }
 
 #[rstest]
-#[case::stopped(|o: &mut Observed| drop(o.instances.remove(MACHINE)))]
-#[case::starting(|o: &mut Observed| o.instances.get_mut(MACHINE).unwrap().phase = "Scheduling".into())]
+#[case::stopped(|o: &mut Observed| drop(o.vmis.remove(MACHINE)))]
+#[case::starting(|o: &mut Observed| o.vmis.get_mut(MACHINE).unwrap().phase = "Scheduling".into())]
 #[case::unmanaged(|o: &mut Observed| o.vms.get_mut(MACHINE).unwrap().unmanaged = true)]
 #[case::foreign_volume(|o: &mut Observed| o.csi.data_volumes.clear())]
 fn keeps_attachment_without_evidence(#[case] change: fn(&mut Observed)) {

@@ -59,14 +59,14 @@ fn draining(observed: &Observed) -> Vec<&String> {
 }
 
 fn on_first_host(world: &World) -> usize {
-    let vmis = world.observe().instances.into_values();
+    let vmis = world.observe().vmis.into_values();
     vmis.filter(|vmi| vmi.host.as_deref() == Some("host-1"))
         .count()
 }
 
-fn departures(world: &World, observed: &Observed) -> Vec<String> {
+fn removals(world: &World, observed: &Observed) -> Vec<String> {
     let (plan, _) = world.dry_run_with(observed);
-    plan.departures.unwrap().into_keys().collect()
+    plan.removals.unwrap().into_keys().collect()
 }
 
 #[rstest]
@@ -91,7 +91,7 @@ fn eviction_waits_for_worker_whose_removal_is_cancelled() {
     let mut world = guest(&[1, 2]);
     world.step(Step::RemoveWorker);
     world.reconcile(ReconcileFault::None);
-    assert_eq!(departures(&world, &world.observe()), ["prod-general-1"]);
+    assert_eq!(removals(&world, &world.observe()), ["prod-general-1"]);
     world.step(Step::StartMaintenance(0, 2));
     world.power_cycle("prod-general-1");
     world.step(Step::AddWorker);
@@ -108,7 +108,7 @@ fn restarted_worker_is_ready_once_its_new_kubelet_has_reported() {
     until(&mut world, |world| {
         world
             .observe()
-            .instances
+            .vmis
             .get(name)
             .is_some_and(|vmi| vmi.phase == "Running")
     });
@@ -141,7 +141,7 @@ fn worker_that_keeps_restarting_holds_a_host_for_ten_minutes() {
     let status = eviction_status(&world.status(), "prod-general-2");
     let deadline = world.now() + SignedDuration::from_mins(10);
     assert!(
-        matches!(&status, EvictionStatus::Waits(cause) if cause.contains("prod-general-1") && cause.contains("until 20")),
+        matches!(&status, EvictionStatus::Waiting(cause) if cause.contains("prod-general-1") && cause.contains("until 20")),
         "{status:?}"
     );
     while on_first_host(&world) == 1 {
@@ -247,7 +247,7 @@ fn shutdown_on_full_hosts_cancels_no_other_drain() {
     let observed = with_full_hosts(&world);
     assert!(observed.disks.contains_key("prod-general-4-root"));
     assert_eq!(
-        departures(&world, &observed),
+        removals(&world, &observed),
         ["prod-general-1", "prod-general-2"]
     );
 }
@@ -257,9 +257,9 @@ fn max_unavailable_makes_room_for_a_renamed_pool() {
     let mut world = guest(&[1]);
     let observed = with_full_hosts(&world);
     world.step(Step::RenamePool(true));
-    assert_eq!(departures(&world, &observed), [""; 0]);
+    assert_eq!(removals(&world, &observed), [""; 0]);
     world.edit(|cluster| cluster.spec.workers[0].rollout.max_unavailable = 1);
-    assert_eq!(departures(&world, &observed), ["prod-general-1"]);
+    assert_eq!(removals(&world, &observed), ["prod-general-1"]);
 }
 
 #[test]
@@ -269,7 +269,7 @@ fn edit_that_only_shrinks_waits_for_no_other_pool() {
     world.edit(|cluster| cluster.spec.workers[1].replicas = 1);
     world.run_until(10, |_, _| false);
     world.edit(|cluster| drop(cluster.spec.workers.remove(0)));
-    assert_eq!(departures(&world, &world.observe()), ["prod-general-1"]);
+    assert_eq!(removals(&world, &world.observe()), ["prod-general-1"]);
     until(&mut world, |world| !world.has_node("prod-general-1"));
 }
 
@@ -342,5 +342,5 @@ fn blocked_drain_holds_up_no_other_pool(#[case] seconds: i64, #[case] drains: us
         };
         guest.pods.insert("prod-general-1".to_owned(), vec![pod]);
     }
-    assert_eq!(departures(&world, &observed).len(), drains);
+    assert_eq!(removals(&world, &observed).len(), drains);
 }

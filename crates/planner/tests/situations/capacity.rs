@@ -104,7 +104,7 @@ fn enforce_blocks_creation_on_zone_shortfall() {
         let lost = blocker.message.contains("If zone zone-0 fails");
         blocker.reason == Reason::ZoneLossNotSurvived && lost
     };
-    assert!(plan.holds.iter().any(reported), "{:#?}", plan.holds);
+    assert!(plan.blockers.iter().any(reported), "{:#?}", plan.blockers);
     let mut many = in_zones(enforced.build(), 6);
     assert!(many.run_until_settled(MAX_TICKS), "{}", many.log());
 }
@@ -164,7 +164,7 @@ fn separates_colocated_machines() {
     world.bind("prod-cp-3", "host-1");
     assert_plan!("host_shared", world);
     let stops = |plan: &Plan| {
-        let is_stop = |action: &Action| matches!(action, Action::Delete { object, .. } if object.kind == Kind::Instance);
+        let is_stop = |action: &Action| matches!(action, Action::Delete { object, .. } if object.kind == Kind::Vmi);
         plan.actions.iter().any(is_stop)
     };
     assert!(
@@ -180,7 +180,7 @@ fn separates_colocated_machines() {
 fn colocation_waits_for_feasible_host() {
     let mut world = settled(prod().build());
     world.infra_mut().hosts.truncate(3);
-    let own = world.observe().instances["prod-cp-3"].host.clone();
+    let own = world.observe().vmis["prod-cp-3"].host.clone();
     for host in &mut world.infra_mut().hosts {
         host.unschedulable = own.as_ref() == Some(&host.name);
     }

@@ -107,7 +107,7 @@ fn corrected_gateway_must_accept_its_own_hostname() {
     observed.secrets.remove("prod-kubeconfig").unwrap();
     assert!(!starts(&observed), "only the old route was accepted");
     let digest = route["metadata"]["annotations"][RENDER].as_str();
-    observed.route.as_mut().unwrap().render = digest.map(str::to_owned);
+    observed.route.as_mut().unwrap().manifest_digest = digest.map(str::to_owned);
     assert!(starts(&observed));
 }
 
@@ -141,7 +141,7 @@ fn join_reports_a_missing_cluster_info() {
     assert_has(&stalled(&world), "False");
     world.edit(|cluster| cluster.spec.workers[0].replicas += 1);
     until(&mut world, |world| {
-        let vmi = world.observe().instances.remove("prod-general-2");
+        let vmi = world.observe().vmis.remove("prod-general-2");
         vmi.is_some_and(|vmi| vmi.phase == "Running")
     });
     assert_has(&stalled(&world), "kube-public/cluster-info");

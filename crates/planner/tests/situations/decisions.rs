@@ -93,7 +93,7 @@ impl Snapshot {
     }
 
     fn vmi(&mut self, name: &str) -> &mut Vmi {
-        self.observed.instances.get_mut(name).unwrap()
+        self.observed.vmis.get_mut(name).unwrap()
     }
 
     fn edit_spec(&mut self, edit: impl FnOnce(&mut GuestClusterSpec)) {
@@ -126,7 +126,7 @@ impl Snapshot {
         self.edit_status(|status| status.control_plane.machines.retain(|m| m.name != name));
         let observed = &mut self.observed;
         observed.vms.remove(name);
-        observed.instances.remove(name);
+        observed.vmis.remove(name);
         observed.services.remove(name);
         observed.secrets.retain(|key, _| !key.starts_with(name));
         observed.disks.retain(|key, _| !key.starts_with(name));
@@ -194,18 +194,20 @@ impl Snapshot {
     #[track_caller]
     fn assert_removes(&self, expected: &[&str]) {
         let plan = self.plan();
-        assert!(plan.departures.is_some(), "it ended early: {plan:?}");
-        let removals = plan.departures.unwrap().into_iter();
+        assert!(plan.removals.is_some(), "it ended early: {plan:?}");
+        let removals = plan.removals.unwrap().into_iter();
         let found: Vec<_> = removals
             .map(|(name, why)| format!("{name} {why:?}"))
             .collect();
-        assert_eq!(found, expected, "{:?}", plan.holds);
+        assert_eq!(found, expected, "{:?}", plan.blockers);
     }
 
     #[track_caller]
     fn assert_reports(&self, text: &str, expected: bool) {
-        let holds = self.plan().holds;
-        let found = holds.iter().any(|hold| hold.message.contains(text));
-        assert_eq!(found, expected, "{text:?} in {holds:?}");
+        let blockers = self.plan().blockers;
+        let found = blockers
+            .iter()
+            .any(|blocker| blocker.message.contains(text));
+        assert_eq!(found, expected, "{text:?} in {blockers:?}");
     }
 }

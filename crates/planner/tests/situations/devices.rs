@@ -43,7 +43,7 @@ fn settled(gpus: &[u64]) -> World {
 }
 
 fn host_of(world: &World) -> Option<String> {
-    world.observe().instances.get(MACHINE)?.host.clone()
+    world.observe().vmis.get(MACHINE)?.host.clone()
 }
 
 /// Returns a condition's status, reason and message.
@@ -94,7 +94,7 @@ fn never_migrates_machine_with_devices() {
     let source = host_of(&world).unwrap_or_default();
     world.start_maintenance(&source, CapacityPolicy::Enforce);
     let mut observed = world.observe();
-    for vmi in observed.instances.values_mut() {
+    for vmi in observed.vmis.values_mut() {
         vmi.migratable = guestcluster_planner::model::observed::Migratable::Yes;
     }
     let (plan, _) = world.dry_run_with(&observed);
@@ -118,7 +118,7 @@ fn eviction_waits_for_free_device() {
             .contains(&format!("has 0 {GPU} allocatable, the machine needs 1"));
         blocker.reason == Reason::NoOtherHost && blocker.message.starts_with(MACHINE) && named
     };
-    assert!(plan.holds.iter().any(is_blocked), "{:#?}", plan.holds);
+    assert!(plan.blockers.iter().any(is_blocked), "{:#?}", plan.blockers);
 }
 
 #[test]
@@ -138,7 +138,7 @@ fn n_plus_one_accounts_for_devices() {
 fn reports_unavailable_device() {
     let mut world = with_gpus(&[]);
     world.run_until(MAX_TICKS, |world, _| {
-        let vmi = &world.observe().instances;
+        let vmi = &world.observe().vmis;
         vmi.get(MACHINE)
             .is_some_and(|vmi| vmi.unschedulable.is_some())
     });

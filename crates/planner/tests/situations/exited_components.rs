@@ -61,7 +61,7 @@ fn corrected_spec_removes_the_surge_machine_at_once() {
     until_booting(&mut world, "prod-cp-4");
     world.edit(|cluster| cluster.spec.control_plane.machine.cpu = 6);
     let (plan, _) = world.dry_run_with(&with_exit(&world, "prod-cp-4"));
-    let removed: Vec<_> = plan.departures.unwrap_or_default().into_keys().collect();
+    let removed: Vec<_> = plan.removals.unwrap_or_default().into_keys().collect();
     assert_eq!(removed, ["prod-cp-4"]);
 }
 

@@ -151,7 +151,7 @@ fn worker_remediation_waits_for_upgrade() {
     world.step(Step::Upgrade(4));
     let (plan, _) = world.dry_run_with(&observed);
     assert!(!starts_removal(&plan.actions), "{:?}", plan.actions);
-    let mut reported = plan.holds.iter().map(|blocker| &blocker.message);
+    let mut reported = plan.blockers.iter().map(|blocker| &blocker.message);
     assert!(reported.any(|message| message.contains("the control plane still runs v1.36.3")));
 }
 
@@ -167,13 +167,13 @@ fn removes_failed_worker_if_upgrade_lacks_capacity() {
     let mut observed = with_unhealthy_worker(&mut world);
     world.step(Step::Upgrade(4));
     let (plan, _) = world.dry_run_with(&observed);
-    assert!(!starts_removal(&plan.actions), "{:#?}", plan.holds);
-    let own = observed.instances["prod-cp-1"].host.clone();
+    assert!(!starts_removal(&plan.actions), "{:#?}", plan.blockers);
+    let own = observed.vmis["prod-cp-1"].host.clone();
     for host in &mut observed.infra.hosts {
         host.unschedulable = Some(&host.name) != own.as_ref();
     }
     let (plan, _) = world.dry_run_with(&observed);
-    assert!(starts_removal(&plan.actions), "{:#?}", plan.holds);
+    assert!(starts_removal(&plan.actions), "{:#?}", plan.blockers);
 }
 
 #[test]
@@ -222,7 +222,7 @@ fn new_worker_waits_for_upgrade() {
 }
 
 fn stops_worker(actions: &[Action]) -> bool {
-    let stops = |action: &Action| matches!(action, Action::Delete { object, .. } if object.kind == Kind::Instance && object.name == "prod-general-1");
+    let stops = |action: &Action| matches!(action, Action::Delete { object, .. } if object.kind == Kind::Vmi && object.name == "prod-general-1");
     actions.iter().any(stops)
 }
 

@@ -18,7 +18,7 @@ fn serves(served: bool, change: fn(&mut Observed)) -> bool {
     observed.unreachable.insert(FAILED.to_owned());
     let member = &mut etcd(&mut observed).members[2];
     (member.healthy, member.disconnected) = (false, true);
-    let vmi = observed.instances.get_mut(FAILED).unwrap();
+    let vmi = observed.vmis.get_mut(FAILED).unwrap();
     vmi.launcher.as_mut().unwrap().serving = served;
     change(&mut observed);
     match &world.dry_run_with(&observed).0.actions[..] {
@@ -48,7 +48,7 @@ fn keeps_backend_if_only_operator_is_cut_off() {
 #[rstest]
 #[case::recovered(|o: &mut Observed| o.unreachable.clear())]
 #[case::marked_unready(|o: &mut Observed| o.vms.get_mut(FAILED).unwrap().ready = false)]
-#[case::last_backend(|o: &mut Observed| o.serving = o.instances[FAILED].address.iter().cloned().collect())]
+#[case::last_backend(|o: &mut Observed| o.serving = o.vmis[FAILED].address.iter().cloned().collect())]
 #[case::all_unreachable(|o: &mut Observed| o.unreachable = o.vms.keys().cloned().collect())]
 fn failover_keeps_or_restores_label(#[case] change: fn(&mut Observed)) {
     assert!(serves(true, change));

@@ -45,7 +45,7 @@ fn failed_voter_recovers() {
     let mut world = interrupted_join(true);
     let failed = |world: &World| {
         let (plan, _) = world.dry_run();
-        plan.holds
+        plan.blockers
             .iter()
             .any(|blocker| blocker.message.contains("already an etcd voter"))
     };
@@ -98,7 +98,7 @@ fn updates_slice_after_live_migration() {
         assert_eq!(slice.name, machine);
         assert!(!plan.actions.iter().any(Action::disruptive));
         let endpoints = slice.body["endpoints"].as_array().unwrap();
-        let address = world.observe().instances[machine].address.clone();
+        let address = world.observe().vmis[machine].address.clone();
         assert_eq!(endpoints.len(), 1, "expected only the target Pod");
         assert_eq!(endpoints[0]["addresses"][0].as_str(), address.as_deref());
         world.reconcile(ReconcileFault::None);
@@ -194,7 +194,7 @@ fn recreates_address_service_only_with_same_ip() {
     observed.etcd = Probe::Unreachable("no answer".to_owned());
     let (plan, _) = world.dry_run_with(&observed);
     assert_eq!(created(&plan.actions, Kind::Service), None);
-    let mut messages = plan.holds.iter().map(|blocker| &blocker.message);
+    let mut messages = plan.blockers.iter().map(|blocker| &blocker.message);
     assert!(messages.any(|message| message.starts_with("Service prod-cp-2 was deleted")));
 }
 
@@ -237,7 +237,7 @@ fn updates_slice_despite_invalid_spec() {
         labels.insert("no label".to_owned(), String::new());
     });
     let mut observed = world.observe();
-    let vmi = observed.instances.get_mut("prod-cp-2").unwrap();
+    let vmi = observed.vmis.get_mut("prod-cp-2").unwrap();
     vmi.address = Some("10.0.9.9".to_owned());
     let (plan, _) = world.dry_run_with(&observed);
     let [Action::Apply(slice)] = &plan.actions[..] else {
@@ -261,7 +261,7 @@ fn recreated_vm_keeps_etcd_disk() {
     world.edit(|cluster| cluster.spec.control_plane.machine.etcd_disk = None);
     let mut observed = world.observe();
     observed.vms.clear();
-    observed.instances.clear();
+    observed.vmis.clear();
     let (plan, _) = world.dry_run_with(&observed);
     let vm = created(&plan.actions, Kind::VirtualMachine).unwrap();
     let volumes = vm.body["spec"]["template"]["spec"]["volumes"].to_string();
@@ -318,7 +318,7 @@ fn machine_gets_time_to_boot_when_its_host_returns(
     #[values("prod-general-1", "prod-cp-1")] machine: &str,
 ) {
     let mut world = settled(prod().build());
-    let host = world.observe().instances[machine].host.clone().unwrap();
+    let host = world.observe().vmis[machine].host.clone().unwrap();
     let index = world.infra_mut().hosts.iter().position(|h| h.name == host);
     world.break_node(machine);
     world.run_until(60, |_, _| false);
@@ -327,7 +327,7 @@ fn machine_gets_time_to_boot_when_its_host_returns(
     let mut is_removed_after = |seconds: i64| {
         let host = &mut observed.infra.hosts[index.unwrap()];
         host.ready_since = Some(world.now().as_second() - seconds);
-        let removals = world.dry_run_with(&observed).0.departures;
+        let removals = world.dry_run_with(&observed).0.removals;
         removals.unwrap().contains_key(machine)
     };
     assert!(!is_removed_after(0) && !is_removed_after(299));

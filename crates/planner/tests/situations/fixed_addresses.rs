@@ -60,7 +60,7 @@ fn each_service_gets_its_own(#[case] wanted: [u8; 3], #[case] expected: [u8; 3])
                 .get_mut(metadata["name"].as_str().unwrap())
                 .unwrap();
             live.load_balancer = held[index].iter().cloned().collect();
-            live.render = metadata["annotations"]["guestcluster.dev/render"]
+            live.manifest_digest = metadata["annotations"]["guestcluster.dev/render"]
                 .as_str()
                 .map(str::to_owned);
         }

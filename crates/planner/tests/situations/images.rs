@@ -128,11 +128,11 @@ fn a_host_local_image_is_copied() {
             .map(|host| host.name.clone());
         let on = SelectorRequirement {
             of: key.map_or(SelectorKey::Name, |key| SelectorKey::Label(key.to_owned())),
-            test: SelectorOperator::In(hosts.collect()),
+            operator: SelectorOperator::In(hosts.collect()),
         };
         let volume = Volume {
             name: "pv".to_owned(),
-            reach: Some(VolumeAffinity {
+            affinity: Some(VolumeAffinity {
                 terms: vec![vec![on]],
             }),
         };

@@ -179,10 +179,10 @@ fn source_ranges_admit_the_guests_own_machines() {
     let endpoint = json!({ "sourceRanges": ["203.0.113.0/24"] });
     let world = settled(guest(&json!({ "controlPlane": { "endpoint": endpoint } })));
     let mut observed = world.observe();
-    observed.infra.pod_ranges = ["10.77.0.0/24", "10.77.1.0/24"]
+    observed.infra.pod_cidrs = ["10.77.0.0/24", "10.77.1.0/24"]
         .map(|cidr| cidr.parse().unwrap())
         .into();
-    observed.instances.get_mut("prod-cp-1").unwrap().address = Some("192.0.2.7".to_owned());
+    observed.vmis.get_mut("prod-cp-1").unwrap().address = Some("192.0.2.7".to_owned());
     let service = objects(world.dry_run_with(&observed).0)
         .find(|object| object["kind"] == "Service")
         .unwrap();
@@ -301,13 +301,13 @@ fn new_machine_pinned_to_full_host_fails() {
             ..Vmi::default()
         };
         vmi.meta.created = Some(world.now() - SignedDuration::from_mins(minutes));
-        observed.instances.insert("prod-cp-1".to_owned(), vmi);
+        observed.vmis.insert("prod-cp-1".to_owned(), vmi);
         observed.disks.get_mut("prod-cp-1-root").unwrap().phase = Some("Succeeded".to_owned());
         observed.volumes = Some(
             [(
                 "prod-cp-1-root".to_owned(),
                 Volume {
-                    reach,
+                    affinity: reach,
                     ..Volume::default()
                 },
             )]

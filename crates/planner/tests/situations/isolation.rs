@@ -39,7 +39,7 @@ fn address(ip: &str) -> Cidr {
 
 fn observe(world: &World) -> Observed {
     let mut observed = world.observe();
-    observed.infra.pod_ranges = vec!["10.244.0.0/16".parse().unwrap()];
+    observed.infra.pod_cidrs = vec!["10.244.0.0/16".parse().unwrap()];
     observed.isolation.hosts = Arc::new([TUNNEL, HOST].map(address).into());
     observed
 }
@@ -113,7 +113,7 @@ fn policy_outlasts_the_machines() {
         &mut world,
         |action| matches!(action, Action::Delete { object, .. } if object.kind == Kind::NetworkPolicy),
     );
-    assert!(world.observe().instances.is_empty());
+    assert!(world.observe().vmis.is_empty());
     until_planned(&mut world, |action| *action == Action::RemoveFinalizer);
     assert_eq!(world.object_names(), Vec::<String>::new());
 }
@@ -262,7 +262,7 @@ fn condition_reports_enforcement(
     let mut world = settled(guest(&json!({})));
     let mut observed = world.observe();
     observed.isolation.is_enforced = probe;
-    observed.infra.pod_ranges = vec![pods.parse().unwrap()];
+    observed.infra.pod_cidrs = vec![pods.parse().unwrap()];
     let found = condition(&world.dry_run_with(&observed).1, "NetworkIsolated");
     assert!(found.starts_with(expected), "{found}");
     observed.infra = world.observe().infra;

@@ -41,9 +41,9 @@ fn eviction_waits(
     let (plan, _) = world.dry_run_with(&observed);
     assert_eq!(plan.actions.is_empty(), waits, "{plan:#?}");
     assert_eq!(
-        plan.holds
+        plan.blockers
             .iter()
-            .any(|hold| hold.message.contains("latency")),
+            .any(|blocker| blocker.message.contains("latency")),
         waits
     );
 }

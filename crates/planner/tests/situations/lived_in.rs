@@ -65,7 +65,7 @@ fn a_rollout_names_what_holds_up_its_new_machine() {
     let mut world = settled(prod().build());
     world.edit(|guest| guest.spec.control_plane.machine.cpu = 5);
     until(&mut world, |world| {
-        world.observe().instances.contains_key("prod-cp-4")
+        world.observe().vmis.contains_key("prod-cp-4")
     });
     let (_, status) = world.dry_run_with(&observe(&world, |own| refuse(own, false)));
     for type_ in ["Reconciling", "UpToDate"] {

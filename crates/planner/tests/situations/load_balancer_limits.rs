@@ -129,7 +129,7 @@ fn mirror_from_before_the_limit_still_follows_its_service() {
     let policy = manifests::network_policy::network_policy(&desired, &observed).unwrap();
     let digest = policy.body["metadata"]["annotations"][RENDER].as_str();
     let live = observed.network_policies.get_mut(&policy.name).unwrap();
-    live.render = digest.map(str::to_owned);
+    live.manifest_digest = digest.map(str::to_owned);
     for (numbers, is_applied) in [(1..121, true), (0..121, false)] {
         let services = Vec::from_iter(service("web", &ports(numbers)));
         observed.guest_services = Probe::Known(services);

@@ -70,7 +70,7 @@ pub(super) fn run(world: &mut World) {
 }
 
 pub(super) fn backends(world: &World) -> Vec<String> {
-    let mut vmis = world.observe().instances;
+    let mut vmis = world.observe().vmis;
     vmis.retain(|_, vmi| {
         vmi.launcher
             .as_ref()
@@ -299,7 +299,7 @@ fn machine_leaves_load_balancers_before_it_stops(
     #[case] rolls: bool,
 ) {
     let mut world = serving(guest);
-    let (count, mut vmis) = (backends(&world).len(), world.observe().instances);
+    let (count, mut vmis) = (backends(&world).len(), world.observe().vmis);
     if rolls {
         world.edit(|guest| guest.spec.workers[0].machine.cpu += 1);
     } else {
@@ -312,7 +312,7 @@ fn machine_leaves_load_balancers_before_it_stops(
         action.disruptive() && action.subject().contains(WORKERS[0])
     });
     assert_eq!(backends(&world), [WORKERS[1]]);
-    vmis = world.observe().instances;
+    vmis = world.observe().vmis;
     let removed = vmis[WORKERS[0]]
         .launcher
         .as_ref()
@@ -341,9 +341,9 @@ fn last_backend_waits_for_its_replacement_to_warm_up() {
     let plan = world.dry_run_with(&observed).0;
     assert_eq!(plan.actions, []);
     assert!(
-        plan.holds
+        plan.blockers
             .iter()
-            .any(|hold| hold.message.contains("the node ports of g-w-2"))
+            .any(|blocker| blocker.message.contains("the node ports of g-w-2"))
     );
 }
 

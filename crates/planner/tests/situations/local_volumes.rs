@@ -152,7 +152,7 @@ fn repair_restarts_once_and_then_retains_the_disk() {
 #[test]
 fn host_drain_does_not_wait() {
     let mut world = with_claim(1);
-    let host = |world: &World| world.observe().instances.get(WORKER)?.host.clone();
+    let host = |world: &World| world.observe().vmis.get(WORKER)?.host.clone();
     let before = host(&world).unwrap();
     let number: usize = before.trim_start_matches("host-").parse().unwrap();
     world.step(Step::StartMaintenance(number - 1, 1));
@@ -174,6 +174,6 @@ fn nothing_goes_while_the_volumes_are_unknown(#[case] step: &str) {
     };
     let plan = world.dry_run_with(&observed).0;
     assert!(!plan.actions.iter().any(is_step));
-    let mut messages = plan.holds.iter().map(|blocker| &blocker.message);
+    let mut messages = plan.blockers.iter().map(|blocker| &blocker.message);
     assert!(messages.any(|message| message.contains("PersistentVolumes")));
 }

@@ -83,8 +83,8 @@ fn reports_foreign_policy_without_changing_it() {
     until(&mut world, |world| world.running().len() == 4);
     assert_eq!(policies(&world), Vec::<String>::new());
     let (plan, _) = world.dry_run();
-    let mut blockers = plan.holds.iter();
-    assert!(blockers.any(|blocker| blocker.needs_person && blocker.message.contains(POLICY)));
+    let mut blockers = plan.blockers.iter();
+    assert!(blockers.any(|blocker| blocker.needs_intervention && blocker.message.contains(POLICY)));
 }
 
 #[test]

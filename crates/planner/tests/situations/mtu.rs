@@ -43,7 +43,7 @@ fn reports_the_path_mtu(#[case] line: &str, #[case] expected: &str, #[case] path
     let desired = Desired::parse(&guest, &Settings::default()).unwrap();
     let world = settled(guest);
     let ((plan, previous), mut observed) = (world.dry_run(), world.observe());
-    observed.mtu = Measurement::parse(line, &observed).map_or(Probe::NotAsked, Probe::Known);
+    observed.mtu = Measurement::parse(line, &observed).map_or(Probe::NotProbed, Probe::Known);
     let status = report::status(&desired, &observed, &plan, &previous, world.now());
     assert_has(&condition(&status, "MTUVerified"), expected);
     assert_has(&condition(&status, "Ready"), "True");

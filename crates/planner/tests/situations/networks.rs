@@ -256,7 +256,7 @@ fn no_machine_is_removed_while_no_worker_reports_through_the_vip(#[case] is_sile
     });
     world.skip(k8s_openapi::jiff::SignedDuration::from_mins(20));
     let (plan, status) = cut_off(&world);
-    let removed: Vec<_> = plan.departures.unwrap().into_keys().collect();
+    let removed: Vec<_> = plan.removals.unwrap().into_keys().collect();
     if is_silent {
         assert_eq!(removed, [""; 0]);
         for type_ in ["Remediating", "UpToDate"] {

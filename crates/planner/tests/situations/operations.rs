@@ -218,7 +218,7 @@ fn post_kubeadm_commands_finish_first(
     until(&mut world, |world| {
         world
             .observe()
-            .instances
+            .vmis
             .values()
             .all(|vmi| vmi.host.as_deref() != Some("host-1"))
     });

@@ -105,7 +105,7 @@ fn takes_back_before_creating_anything() {
 fn take_back_requires_same_immutable_fields() {
     let (plan, status) = reapply(true);
     assert_eq!((plan.actions, status.original_uid), (vec![], None));
-    let message = &plan.holds[0].message;
+    let message = &plan.blockers[0].message;
     assert!(
         message.contains("with spec.controlPlane.encryptionAtRest: false"),
         "{message}"

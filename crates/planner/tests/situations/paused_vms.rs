@@ -54,10 +54,7 @@ fn the_pause_explains_an_unreachable_guest_and_names_the_volume(
     world.set(Fault::GuestUnreachable, true);
     world.edit(|guest| guest.spec.paused = is_paused);
     let mut observed = world.observe();
-    let vmi = observed
-        .instances
-        .entry("prod-cp-1".to_owned())
-        .or_default();
+    let vmi = observed.vmis.entry("prod-cp-1".to_owned()).or_default();
     vmi.warning = Some("IO error at the volume: data".to_owned());
     let status = world.dry_run_with(&observed).1;
     for type_ in ["Ready", "Stalled"] {
@@ -98,17 +95,14 @@ fn a_bootstrap_gets_the_time_that_kubeadm_needs(
     until(&mut world, |world| {
         world
             .observe()
-            .instances
+            .vmis
             .values()
             .any(|vmi| vmi.phase == "Running")
     });
     let mut observed = world.observe();
-    let vmi = observed
-        .instances
-        .entry("prod-cp-1".to_owned())
-        .or_default();
-    vmi.placed = vmi
-        .placed
+    let vmi = observed.vmis.entry("prod-cp-1".to_owned()).or_default();
+    vmi.scheduled_at = vmi
+        .scheduled_at
         .map(|placed| placed - std::time::Duration::from_secs(40 * 60));
     vmi.pause = pause;
     assert_eq!(

@@ -22,14 +22,14 @@ fn rejects_unlabelled_namespace() {
 #[test]
 fn rejects_overlapping_cidrs() {
     let world = with_infra(|world| {
-        world.infra_mut().pod_ranges = "10.200.0.0/14".parse().into_iter().collect();
+        world.infra_mut().pod_cidrs = "10.200.0.0/14".parse().into_iter().collect();
     });
     assert_plan!("cidrs_overlap", world);
 }
 
 #[test]
 fn reports_unknown_infra_cidrs() {
-    let world = with_infra(|world| world.infra_mut().pod_ranges.clear());
+    let world = with_infra(|world| world.infra_mut().pod_cidrs.clear());
     assert_plan!("cidrs_unknown", world);
 }
 

@@ -40,7 +40,7 @@ fn reports_unprotected_vms_without_replacing_them(
     let world = settled(prod().build());
     let mut observed = world.observe();
     observed.infra.priority_classes = Some([DEFAULT.to_owned()].into());
-    for vmi in observed.instances.values_mut() {
+    for vmi in observed.vmis.values_mut() {
         vmi.priority_class = class.map(str::to_owned);
     }
     let (plan, status) = world.dry_run_with(&observed);

@@ -126,7 +126,7 @@ fn lab_waits_for_a_host() {
     hosts[0].unschedulable = true;
     until(&mut world, |world| {
         let (plan, _) = world.dry_run();
-        plan.holds
+        plan.blockers
             .iter()
             .any(|blocker| blocker.reason == guestcluster_api::conditions::Reason::TooFewHosts)
     });
@@ -171,7 +171,7 @@ fn other_disks_wait_until_the_first_machine_has_a_vmi() {
     let mut world = world(prod().build());
     until_planned(&mut world, |action| action.subject() == "Service prod-cp-2");
     let mut observed = world.observe();
-    assert!(observed.instances.remove("prod-cp-1").is_some());
+    assert!(observed.vmis.remove("prod-cp-1").is_some());
     let actions = world.dry_run_with(&observed).0.actions;
     assert!(
         !actions

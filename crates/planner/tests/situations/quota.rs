@@ -56,8 +56,8 @@ fn rollout_never_exceeds_quota(#[case] hard: usize, #[case] min_ready: i32) {
     let mut world = outdated();
     for _ in 0..MAX_TICKS / 2 {
         let observed = world.observe();
-        let used = observed.infra.holdings.len().to_string();
-        assert!(observed.infra.holdings.len() <= hard, "{}", world.log());
+        let used = observed.infra.allocations.len().to_string();
+        assert!(observed.infra.allocations.len() <= hard, "{}", world.log());
         set_quota(&mut world, "pods", [&used, &hard.to_string()], json!({}));
         world.reconcile(ReconcileFault::None);
         assert!(
@@ -103,7 +103,7 @@ fn restarts_a_machine_without_quota_for_a_second_pod() {
         &condition(&world.dry_run().1, "LiveMigratable"),
         "ResourceQuota tenant is short of pods",
     );
-    let host = |world: &World| world.observe().instances["prod-cp-1"].host.clone().unwrap();
+    let host = |world: &World| world.observe().vmis["prod-cp-1"].host.clone().unwrap();
     let drained = host(&world);
     world.start_maintenance(&drained, CapacityPolicy::Warn);
     assert!(run(&mut world, "VirtualMachineInstanceMigration").is_empty());

@@ -58,7 +58,10 @@ fn last_drain_timeout_applies_to_the_removal() {
 fn blocked_drain_says_how_to_set_a_timeout() {
     let world = removed(0);
     let (plan, _) = world.dry_run_with(&blocked_for(&world, 3600));
-    let blocker = plan.holds.iter().find(|h| h.reason == Reason::DrainBlocked);
+    let blocker = plan
+        .blockers
+        .iter()
+        .find(|h| h.reason == Reason::DrainBlocked);
     let message = &blocker.unwrap().message;
     assert!(
         message.contains("add pool general again with replicas: 0"),
@@ -76,7 +79,7 @@ fn address_service_is_maintained_until_the_machine_is_gone() {
             .any(|action| action.id() == format!("{id} {WORKER}"))
     };
     let mut observed = blocked_for(&world, 1);
-    observed.instances.get_mut(WORKER).unwrap().address = Some("10.244.9.9".to_owned());
+    observed.vmis.get_mut(WORKER).unwrap().address = Some("10.244.9.9".to_owned());
     assert!(plans(&observed, "Apply EndpointSlice"));
     observed.services.remove(WORKER);
     assert!(plans(&observed, "Create Service"));

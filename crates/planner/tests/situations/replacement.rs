@@ -120,7 +120,7 @@ fn keeps_listed_load_balancer_address() {
 #[case::during_upgrade(Some(Step::Upgrade(4)))]
 fn keeps_member_on_dead_host_without_spare_host(#[case] change: Option<Step>) {
     let mut world = on_three_hosts().single_step();
-    let host = world.observe().instances["prod-cp-3"].host.clone();
+    let host = world.observe().vmis["prod-cp-3"].host.clone();
     let host = host.unwrap();
     world.transition(&Transition::HostFails(host.clone()));
     world.transition(&RECONCILE);
@@ -135,7 +135,7 @@ fn keeps_member_on_dead_host_without_spare_host(#[case] change: Option<Step>) {
     assert!(world.is_voter("prod-cp-3"), "{}", world.log());
     let (plan, _) = world.dry_run();
     let reports = |blocker: &Blocker| blocker.message.contains("No other host fits prod-cp-3");
-    assert!(plan.holds.iter().any(reports), "{:#?}", plan.holds);
+    assert!(plan.blockers.iter().any(reports), "{:#?}", plan.blockers);
     world.transition(&Transition::HostRecovers(host));
     assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
     assert!(world.violations().is_empty(), "{:#?}", world.violations());
@@ -148,19 +148,19 @@ fn evicts_one_of_five_despite_dead_host() {
     world.infra_mut().hosts = guest_infra(5).hosts;
     assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
     let mut world = world.single_step();
-    let host = |world: &World, machine| world.observe().instances[machine].host.clone().unwrap();
+    let host = |world: &World, machine| world.observe().vmis[machine].host.clone().unwrap();
     let dead = host(&world, "prod-cp-5");
     world.transition(&Transition::HostFails(dead));
     world.transition(&RECONCILE);
     world.transition(&Transition::UnhealthyTimeout);
     world.transition(&RECONCILE);
     let mut observed = world.observe();
-    let vmi = observed.instances.get_mut("prod-cp-1").unwrap();
+    let vmi = observed.vmis.get_mut("prod-cp-1").unwrap();
     vmi.evicted_since = Some(world.now());
     guestcluster_testkit::build::evict(&mut observed, "prod-cp-1");
     let (plan, _) = world.dry_run_with(&observed);
     let removes = |blocker: &&Blocker| blocker.message.starts_with("Evicting prod-cp-1");
-    let reported = plan.holds.iter().find(removes).unwrap();
+    let reported = plan.blockers.iter().find(removes).unwrap();
     assert!(
         !reported.message.contains("waiting for"),
         "{}",
@@ -174,7 +174,7 @@ fn recreates_deleted_vm_if_replacement_is_blocked() {
     let world = settled(prod().build());
     let mut observed = world.observe();
     observed.vms.remove("prod-general-1");
-    observed.instances.remove("prod-general-1");
+    observed.vmis.remove("prod-general-1");
     let decides = |observed: &Observed| {
         let (plan, _) = world.dry_run_with(observed);
         let mut actions = plan.actions.into_iter();
@@ -207,7 +207,7 @@ fn removes_unready_workers_once_new_one_is_ready() {
     );
     let removes = |observed: &Observed| {
         let (plan, _) = world.dry_run_with(observed);
-        let mut leaving = plan.departures.into_iter().flatten();
+        let mut leaving = plan.removals.into_iter().flatten();
         leaving.next().map(|(machine, _)| machine)
     };
     let mut observed = world.observe();

@@ -28,8 +28,8 @@ fn guest() -> World {
     )
 }
 
-pub(super) fn instances(world: &World) -> BTreeMap<String, String> {
-    let all = world.observe().instances.into_iter();
+pub(super) fn vmis(world: &World) -> BTreeMap<String, String> {
+    let all = world.observe().vmis.into_iter();
     all.map(|(name, vmi)| (name, vmi.meta.uid)).collect()
 }
 
@@ -40,15 +40,11 @@ pub(super) fn stopped(world: &mut World, before: &BTreeMap<String, String>) -> V
         world.is_ready()
             && !world.is_true(ConditionType::Reconciling)
             && plan.actions.is_empty()
-            && world
-                .observe()
-                .instances
-                .values()
-                .all(|vmi| !vmi.meta.deleting)
+            && world.observe().vmis.values().all(|vmi| !vmi.meta.deleting)
     });
     assert!(rests, "{}\n{:?}", world.log(), world.status().conditions);
     assert_eq!(world.violations(), [""; 0], "{}", world.log());
-    let after = instances(world);
+    let after = vmis(world);
     let changed = before
         .keys()
         .filter(|name| before.get(*name) != after.get(*name));
@@ -78,7 +74,7 @@ fn drains_only_that_machine_and_acts_once(
 ) {
     let mut world = guest();
     world.step(Step::Backup);
-    let before = instances(&world);
+    let before = vmis(&world);
     world.request(request, machine, true);
     until_drained(&mut world, machine);
     assert_says(&world, &format!("{machine} (requested)"));
@@ -86,7 +82,7 @@ fn drains_only_that_machine_and_acts_once(
     assert_eq!(world.has_node(machine), request == Restart);
     assert_eq!((world.running().len(), world.usable_workers()), (5, 2));
 
-    let before = instances(&world);
+    let before = vmis(&world);
     world.orphan_and_take_back();
     assert_eq!(stopped(&mut world, &before), [""; 0]);
     // The simulator reports a restart that nothing asked for.
@@ -94,7 +90,7 @@ fn drains_only_that_machine_and_acts_once(
     until(&mut world, |world| world.completed_restores() == 1);
     stopped(&mut world, &before);
     // The restore itself replaces a worker that joined after the backup.
-    let after = instances(&world);
+    let after = vmis(&world);
     for name in ["prod-general-1", WORKER] {
         assert_eq!(before.get(name), after.get(name), "{name}");
     }
@@ -106,12 +102,12 @@ fn cancelling_keeps_the_machine(
     #[values("prod-cp-2", WORKER)] machine: &str,
 ) {
     let mut world = guest();
-    let before = instances(&world);
+    let before = vmis(&world);
     world.request(request, machine, true);
     until_drained(&mut world, machine);
     world.request(request, machine, false);
     stopped(&mut world, &before);
-    assert_eq!(instances(&world), before);
+    assert_eq!(vmis(&world), before);
     assert!(!world.node_mut(machine).unwrap().unschedulable);
 }
 
@@ -127,8 +123,8 @@ fn no_other_machine_goes_in_place_of_the_requested_one(#[values(false, true)] is
     }
     let mut observed = world.observe();
     observed.vms.get_mut(WORKER).unwrap().unmanaged = is_unmanaged;
-    let departures = world.dry_run_with(&observed).0.departures.unwrap();
-    assert_eq!(departures.keys().collect::<Vec<_>>(), ["prod-general-3"]);
+    let removals = world.dry_run_with(&observed).0.removals.unwrap();
+    assert_eq!(removals.keys().collect::<Vec<_>>(), ["prod-general-3"]);
 }
 
 #[rstest]
@@ -143,10 +139,10 @@ fn cancelling_during_an_eviction_removes_no_other_machine(
     world.edit(|guest| guest.spec.workers[0].rollout = serde_json::from_value(parallel).unwrap());
     let mut observed = world.observe();
     guestcluster_testkit::build::evict(&mut observed, evicted);
-    let departures = world.dry_run_with(&observed).0.departures.unwrap();
+    let removals = world.dry_run_with(&observed).0.removals.unwrap();
     assert!(
-        departures.keys().all(|name| name == "prod-general-3"),
-        "{departures:?}"
+        removals.keys().all(|name| name == "prod-general-3"),
+        "{removals:?}"
     );
 }
 
@@ -154,15 +150,13 @@ fn cancelling_during_an_eviction_removes_no_other_machine(
 fn restarts_take_turns_and_can_be_repeated() {
     let mut world = guest();
     for _ in 0..2 {
-        let before = instances(&world);
+        let before = vmis(&world);
         for machine in before.keys() {
             world.request(Restart, machine, true);
         }
         until(&mut world, |world| {
             assert!(world.usable_workers() > 0 && world.endpoint_serves());
-            instances(world)
-                .iter()
-                .all(|(name, uid)| before[name] != *uid)
+            vmis(world).iter().all(|(name, uid)| before[name] != *uid)
         });
         assert_eq!(stopped(&mut world, &before).len(), 5);
     }
@@ -177,16 +171,18 @@ fn restart_waits_while_another_is_down(
     #[case] cause: &str,
 ) {
     let mut world = guest();
-    let before = instances(&world);
+    let before = vmis(&world);
     world.set_strategy(down, "Halted");
     world.request(Restart, machine, true);
     world.run_until(30, |_, _| false);
-    let holds = world.dry_run().0.holds;
+    let blockers = world.dry_run().0.blockers;
     assert!(
-        holds.iter().any(|hold| hold.message.contains(cause)),
-        "{holds:?}"
+        blockers
+            .iter()
+            .any(|blocker| blocker.message.contains(cause)),
+        "{blockers:?}"
     );
-    assert_eq!(instances(&world)[machine], before[machine]);
+    assert_eq!(vmis(&world)[machine], before[machine]);
     world.set_strategy(down, "Always");
     assert_eq!(stopped(&mut world, &before), [down, machine]);
 }
@@ -194,12 +190,12 @@ fn restart_waits_while_another_is_down(
 #[test]
 fn restart_shows_until_the_worker_is_back() {
     let mut world = guest();
-    let before = instances(&world);
+    let before = vmis(&world);
     world.request(Restart, WORKER, true);
     until(&mut world, |world| {
         !world.is_true(ConditionType::Reconciling)
     });
-    assert_ne!(instances(&world)[WORKER], before[WORKER]);
+    assert_ne!(vmis(&world)[WORKER], before[WORKER]);
     assert_eq!(world.usable_workers(), 2);
 }
 
@@ -216,8 +212,8 @@ fn restart_needs_a_host_to_return_to() {
 #[test]
 fn replacement_leaves_the_free_host_to_an_evicted_member() {
     let mut world = settled(cluster("prod").control_plane(3).build());
-    let before = instances(&world);
-    let host = world.observe().instances["prod-cp-2"].host.clone().unwrap();
+    let before = vmis(&world);
+    let host = world.observe().vmis["prod-cp-2"].host.clone().unwrap();
     world.start_maintenance(&host, CapacityPolicy::Enforce);
     world.request(Replace, "prod-cp-1", true);
     assert_says(&world, "waiting for prod-cp-2 to move");
@@ -237,7 +233,7 @@ fn request_of_another_guest_does_nothing() {
 #[rstest]
 fn needs_no_permission_of_the_class(#[values(Replace, Restart)] request: Request) {
     let mut world = guest();
-    let before = instances(&world);
+    let before = vmis(&world);
     world.step(Step::AddClass);
     world.reconcile(ReconcileFault::None);
     world.request(request, WORKER, true);

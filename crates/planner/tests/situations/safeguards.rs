@@ -37,9 +37,9 @@ fn mass_worker_failure_stops_remediation() {
     run_minutes(&mut world, 90);
     assert_eq!(world.running(), before, "{}", world.log());
     let (plan, _) = world.dry_run();
-    let reported = plan.holds.iter().map(|blocker| &blocker.message);
+    let reported = plan.blockers.iter().map(|blocker| &blocker.message);
     let reported = reported.filter(|message| message.contains("3 of 3 machines in pool general"));
-    assert_eq!(reported.count(), 1, "{:#?}", plan.holds);
+    assert_eq!(reported.count(), 1, "{:#?}", plan.blockers);
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn keeps_last_serving_api_server() {
         matches!(action, Action::RemoveEtcdMember { .. })
     });
     let alone = |observed: &mut Observed| {
-        let vmi = observed.instances.get_mut("prod-cp-1").unwrap();
+        let vmi = observed.vmis.get_mut("prod-cp-1").unwrap();
         vmi.launcher.as_mut().unwrap().serving = true;
         observed.serving = vmi.address.clone().into_iter().collect();
     };

@@ -11,7 +11,7 @@ use rstest::rstest;
 use super::{prod, settled, until};
 
 fn removed(plan: Plan) -> Vec<String> {
-    plan.departures.unwrap_or_default().into_keys().collect()
+    plan.removals.unwrap_or_default().into_keys().collect()
 }
 
 #[test]

@@ -49,14 +49,14 @@ fn assert_condition(status: &GuestClusterStatus, type_: &str, reason: &str, text
 fn vmis(world: &World) -> Vec<String> {
     world
         .observe()
-        .instances
+        .vmis
         .into_values()
         .map(|vmi| vmi.meta.uid)
         .collect()
 }
 
 fn host_of(world: &World, machine: &str) -> String {
-    world.observe().instances[machine].host.clone().unwrap()
+    world.observe().vmis[machine].host.clone().unwrap()
 }
 
 #[rstest]
@@ -185,15 +185,15 @@ fn only_kubevirts_key_drains(
         ..Taint::default()
     });
     observed.infra.hosts[0].taints.extend(taints);
-    for vmi in observed.instances.values_mut().filter(|_| tolerates) {
+    for vmi in observed.vmis.values_mut().filter(|_| tolerates) {
         vmi.tolerations.push(Toleration {
             exists: true,
             ..Toleration::default()
         });
     }
-    let holds = world.dry_run_with(&observed).0.holds;
+    let blockers = world.dry_run_with(&observed).0.blockers;
     assert_eq!(
-        holds
+        blockers
             .iter()
             .any(|blocker| blocker.reason == Reason::Evicted),
         moves
@@ -274,8 +274,7 @@ fn a_weakened_vm_is_reported_and_left_alone(
 ) {
     let world = settled(prod().build());
     let mut observed = world.observe();
-    observed.instances.get_mut(MEMBER).unwrap().guarantees =
-        Guarantees::of(&from_value(spec).unwrap());
+    observed.vmis.get_mut(MEMBER).unwrap().guarantees = Guarantees::of(&from_value(spec).unwrap());
     let (plan, status) = world.dry_run_with(&observed);
     assert_eq!(plan.actions, []);
     assert_condition(&status, "Accepted", reason, text);

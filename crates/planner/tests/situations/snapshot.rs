@@ -27,7 +27,7 @@ pub fn render(world: &World) -> String {
         conditions.map(|c| format!("{}: {} {}: {}", c.type_, c.status, c.reason, c.message));
     [
         list("actions", actions),
-        list("blockers", plan.holds.iter().map(blocker)),
+        list("blockers", plan.blockers.iter().map(blocker)),
         format!("requeue: {}", requeue(world, &plan)),
         list("machines", machines),
         list("conditions", conditions),
@@ -36,7 +36,7 @@ pub fn render(world: &World) -> String {
 }
 
 fn blocker(blocker: &Blocker) -> String {
-    let manual = if blocker.needs_person {
+    let manual = if blocker.needs_intervention {
         " (manual)"
     } else {
         ""

@@ -32,10 +32,7 @@ fn in_racks(racks: &str, spec: &Value) -> World {
 /// Returns the rack of each running machine of a pool, sorted.
 fn racks(world: &World, pool: &str) -> String {
     let observed = world.observe();
-    let machines = observed
-        .instances
-        .iter()
-        .filter(|(name, _)| name.contains(pool));
+    let machines = observed.vmis.iter().filter(|(name, _)| name.contains(pool));
     let hosts = machines.filter_map(|(_, vmi)| {
         observed
             .infra

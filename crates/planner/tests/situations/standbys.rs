@@ -96,11 +96,11 @@ fn a_reverted_edit_removes_the_standby_unused() {
 #[test]
 fn a_standby_gives_its_host_to_a_drain() {
     let mut world = with_standby();
-    let host = world.observe().instances["prod-cp-3"].host.clone().unwrap();
+    let host = world.observe().vmis["prod-cp-3"].host.clone().unwrap();
     world.start_maintenance(&host, CapacityPolicy::Enforce);
     until(&mut world, |world| {
-        let mut instances = world.observe().instances.into_values();
-        instances.all(|vmi| vmi.host.as_ref() != Some(&host))
+        let mut vmis = world.observe().vmis.into_values();
+        vmis.all(|vmi| vmi.host.as_ref() != Some(&host))
     });
     assert!(!world.has_node("prod-cp-5"));
     finish(&mut world);
@@ -116,7 +116,7 @@ fn a_standby_gives_way_to_a_machine_without_room() {
     };
     let mut observed = world.observe();
     assert!(!removed(&observed));
-    let worker = observed.instances.get_mut("prod-general-1").unwrap();
+    let worker = observed.vmis.get_mut("prod-general-1").unwrap();
     (worker.host, worker.unschedulable) = (None, Some("Insufficient memory".to_owned()));
     assert!(removed(&observed));
 }
@@ -134,12 +134,12 @@ fn a_standby_is_not_unschedulable_while_a_removed_vm_shuts_down() {
         placement.unwrap().reason
     };
     let mut observed = world.observe();
-    let standby = observed.instances.get_mut("prod-cp-5").unwrap();
+    let standby = observed.vmis.get_mut("prod-cp-5").unwrap();
     (standby.host, standby.unschedulable) = (None, Some("anti-affinity".to_owned()));
     assert_eq!(reason(&observed), "Unschedulable");
     observed.vms.get_mut("prod-cp-1").unwrap().meta.deleting = true;
     assert_eq!(reason(&observed), "Spread");
-    observed.instances.remove("prod-cp-1");
+    observed.vmis.remove("prod-cp-1");
     assert_eq!(reason(&observed), "Unschedulable");
 }
 
@@ -176,7 +176,7 @@ fn new_guest() -> World {
 /// Returns whether further machines are prepared while this one's disk is in that phase.
 fn prepares_more(world: &World, machine: &str, phase: &str) -> bool {
     let mut observed = world.observe();
-    observed.instances.remove(machine);
+    observed.vmis.remove(machine);
     observed
         .disks
         .get_mut(&format!("{machine}-root"))

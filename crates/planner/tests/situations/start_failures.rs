@@ -10,17 +10,15 @@ use super::{prod, settled, until, world};
 const ERROR: &str = "exceeded quota";
 
 fn with_rejected_pod(world: &mut World, machine: &str) -> Observed {
-    until(world, |world| {
-        world.observe().instances.contains_key(machine)
-    });
+    until(world, |world| world.observe().vmis.contains_key(machine));
     let mut observed = world.observe();
-    let meta = observed.instances[machine].meta.clone();
+    let meta = observed.vmis[machine].meta.clone();
     let vmi = Vmi {
         meta,
         failure: Some(ERROR.to_owned()),
         ..Vmi::default()
     };
-    observed.instances.insert(machine.to_owned(), vmi);
+    observed.vmis.insert(machine.to_owned(), vmi);
     observed
 }
 
@@ -58,11 +56,11 @@ fn rejected_pod_causes_no_remediation() {
 fn quotes_rejected_migration_pod() {
     let mut world = settled(prod().migratable().build());
     world.set(Fault::MigrationsHang, true);
-    let host = world.observe().instances["prod-cp-1"].host.clone().unwrap();
+    let host = world.observe().vmis["prod-cp-1"].host.clone().unwrap();
     world.start_maintenance(&host, CapacityPolicy::Warn);
     until(&mut world, |world| !world.observe().migrations.is_empty());
     let mut observed = world.observe();
-    for vmi in observed.instances.values_mut() {
+    for vmi in observed.vmis.values_mut() {
         vmi.warning = Some(ERROR.to_owned());
     }
     assert_has(

@@ -34,7 +34,7 @@ fn max_per_host_stays_in_its_namespace() {
             &mut fleet,
             &desired(&prod().build()),
             &status,
-            &infra.holdings,
+            &infra.allocations,
         );
         n_plus_one::add_guest(
             &mut fleet,
@@ -44,7 +44,7 @@ fn max_per_host_stays_in_its_namespace() {
         );
         let analysis = n_plus_one::analyze(&fleet, &infra.hosts, &infra.usage);
         assert_eq!(
-            analysis.guests["tenant-a/prod"].crowds.is_empty(),
+            analysis.guests["tenant-a/prod"].cap_violations.is_empty(),
             !is_capped
         );
     }
@@ -134,7 +134,7 @@ fn capacity_messages_name_no_other_tenant() {
         world.edit(|cluster| super::spec::merge(cluster, &growth));
         let mut observed = world.observe();
         observed.fleet = Some(FleetView {
-            outlook: None,
+            analysis: None,
             fleet,
         });
         let message = condition(&world.dry_run_with(&observed).1, "CapacityAvailable");

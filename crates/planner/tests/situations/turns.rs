@@ -111,7 +111,7 @@ fn waiting_machines_give_way_to_the_first() {
     };
     let mut observed = world.observe();
     assert!(!removes(&observed));
-    let first = observed.instances.get_mut(ALL[0]).unwrap();
+    let first = observed.vmis.get_mut(ALL[0]).unwrap();
     (first.host, first.unschedulable) = (None, Some("Insufficient memory".to_owned()));
     first.meta.created = Some(Timestamp::UNIX_EPOCH);
     assert!(removes(&observed));

@@ -29,7 +29,7 @@ fn rejects_downgrade(#[case] kubelet: &str, #[case] version: &str) {
     });
     let (plan, _) = world.dry_run();
     assert_eq!(plan.actions, []);
-    assert_eq!(plan.holds[0].reason, Reason::VersionSkew);
+    assert_eq!(plan.blockers[0].reason, Reason::VersionSkew);
 }
 
 /// A guest that has always had an older image can still replace its machines.
@@ -78,7 +78,7 @@ fn old_etcd_holds_the_upgrade_to_v1_34(
     }
     let (plan, status) = world.dry_run_with(&observed);
     let creates = plan.actions.iter().any(|a| a.kind() == "Create");
-    let removes = plan.departures.is_some_and(|machines| !machines.is_empty());
+    let removes = plan.removals.is_some_and(|machines| !machines.is_empty());
     assert_eq!(creates || removes, !is_held, "{:?}", plan.actions);
     let is_reported = status.conditions.iter().any(|c| {
         c.type_ == "Stalled" && c.reason == "VersionSkew" && c.message.contains("etcd 3.5.21")
@@ -158,7 +158,9 @@ fn workers_behind_load_balancers_are_drained_after_kube_proxy(
         "{plan:?}"
     );
     assert_eq!(
-        plan.holds.iter().any(|h| h.message.contains("kube-proxy")),
+        plan.blockers
+            .iter()
+            .any(|h| h.message.contains("kube-proxy")),
         !drains
     );
 }

@@ -148,7 +148,7 @@ fn blocked_eviction_counts_only_during_a_drain() {
     for host in &mut world.infra_mut().hosts {
         host.unschedulable = true;
     }
-    let host = observed.instances["prod-cp-1"].host.as_ref().unwrap();
+    let host = observed.vmis["prod-cp-1"].host.as_ref().unwrap();
     world.start_maintenance(
         host,
         guestcluster_api::host_maintenance::CapacityPolicy::Warn,

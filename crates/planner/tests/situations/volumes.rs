@@ -126,7 +126,7 @@ fn offers_only_allowed_storage_classes() {
 #[case("StorageProfile standard", |o: &mut Observed| o.infra.storage_profiles = [("standard".into(), [].into())].into())]
 #[case("unavailable: quota", |o: &mut Observed| (o.csi.available, o.csi.failure) = (false, Some("quota".into())))]
 #[case("not ready: full", |o: &mut Observed| o.csi.data_volumes.get_mut(VOLUME).unwrap().message = Some("full".into()))]
-#[case("NameTaken", |o: &mut Observed| o.taken = [(NAME.into(), "another".into())].into())]
+#[case("NameTaken", |o: &mut Observed| o.name_conflicts = [(NAME.into(), "another".into())].into())]
 fn reports_volume_problems(#[case] expected: &str, #[case] change: fn(&mut Observed)) {
     let world = with_attached_volume();
     let mut observed = world.observe();
@@ -169,9 +169,9 @@ fn removal_waits_for_volumes_to_detach(
         world
             .dry_run()
             .0
-            .holds
+            .blockers
             .iter()
-            .any(|hold| hold.message.contains("volume prod-pv-1 to detach"))
+            .any(|blocker| blocker.message.contains("volume prod-pv-1 to detach"))
     };
     until(&mut world, waits);
     let started = world.now();

@@ -14,7 +14,7 @@ use rstest::rstest;
 use serde_json::{Value, from_value, json};
 
 use super::operations::{MACHINES, after, play};
-use super::requests::{assert_says, instances, stopped};
+use super::requests::{assert_says, stopped, vmis};
 use super::{cluster, settled, until, until_planned};
 
 const WORKER: &str = "prod-general-1";
@@ -41,19 +41,19 @@ fn template(world: &World, machine: &str) -> Option<String> {
 })]
 fn cancelled_replacement_keeps_its_machine(#[case] edit: fn(&mut World)) {
     let mut world = frozen();
-    let before = instances(&world);
+    let before = vmis(&world);
     edit(&mut world);
     world.request(Request::Replace, WORKER, true);
     until_planned(&mut world, |action| matches!(action, Action::Evict { .. }));
     world.request(Request::Replace, WORKER, false);
     stopped(&mut world, &before);
-    assert_eq!(instances(&world), before);
+    assert_eq!(vmis(&world), before);
 }
 
 #[rstest]
 fn only_a_requested_machine_gets_the_edit(#[values((1, 0), (0, 1))] limits: (u8, u8)) {
     let mut world = frozen();
-    let (before, old) = (instances(&world), template(&world, WORKER));
+    let (before, old) = (vmis(&world), template(&world, WORKER));
     world.step(Step::ReplaceWorkers(limits.0, limits.1));
     world.request(Request::Replace, WORKER, true);
     assert_eq!(stopped(&mut world, &before), [WORKER]);
@@ -61,7 +61,7 @@ fn only_a_requested_machine_gets_the_edit(#[values((1, 0), (0, 1))] limits: (u8,
     stopped(&mut world, &before);
     assert_ne!(template(&world, "prod-general-3"), old);
     assert_eq!(template(&world, "prod-general-4"), old);
-    let before = instances(&world);
+    let before = vmis(&world);
     world.step(CloseWindow(false));
     assert_eq!(
         stopped(&mut world, &before),
@@ -72,10 +72,7 @@ fn only_a_requested_machine_gets_the_edit(#[values((1, 0), (0, 1))] limits: (u8,
 #[test]
 fn revert_of_a_begun_rollout_needs_no_window() {
     let mut world = settled(cluster("prod").workers("general", 2).build());
-    let (before, pools) = (
-        instances(&world),
-        world.cluster().unwrap().spec.workers.clone(),
-    );
+    let (before, pools) = (vmis(&world), world.cluster().unwrap().spec.workers.clone());
     resize(&mut world);
     until_planned(&mut world, |action| matches!(action, Action::Evict { .. }));
     world.step(CloseWindow(true));

@@ -16,7 +16,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use rstest::rstest;
 use serde_json::{from_value, json};
 
-use super::requests::{assert_says, instances, stopped};
+use super::requests::{assert_says, stopped, vmis};
 use super::spec::{assert_has, condition};
 use super::{settled, until};
 
@@ -51,7 +51,7 @@ fn skip_to(world: &mut World, time: &str) {
 #[test]
 fn rollout_waits_idly_and_says_until_when() {
     let mut world = outdated(weekly());
-    let before = instances(&world);
+    let before = vmis(&world);
     assert_eq!(world.reconcile(ReconcileFault::None).actions, []);
     assert!(world.awaits_window() && world.is_ready() && !world.is_up_to_date());
     assert_says(&world, OPENING);
@@ -103,7 +103,7 @@ fn window_without_a_date_is_reported() {
 }
 
 fn assert_repairs_only(world: &mut World, machine: &str) {
-    let before = instances(world);
+    let before = vmis(world);
     world.step(Step::Freeze(
         before.keys().position(|name| name == machine).unwrap(),
     ));
@@ -114,7 +114,7 @@ fn assert_repairs_only(world: &mut World, machine: &str) {
 #[test]
 fn owner_says_now() {
     let mut world = outdated(weekly());
-    let before = instances(&world);
+    let before = vmis(&world);
     world.step(Step::CloseWindow(true));
     world.set_annotation(labels::OPEN_UNTIL, Some("now".to_owned()));
     assert_says(&world, "which its present value is not");
@@ -125,7 +125,7 @@ fn owner_says_now() {
 #[rstest]
 fn only_what_has_begun_finishes(#[values((1, 0), (0, 1), (2, 1))] limits: (u8, u8)) {
     let mut world = settled(weekly().build());
-    let before = instances(&world);
+    let before = vmis(&world);
     world.step(Step::ReplaceWorkers(limits.0, limits.1));
     skip_to(&mut world, "2027-01-16T01:19:54Z");
     let replaced = stopped(&mut world, &before);
@@ -143,7 +143,7 @@ fn request_does_not_wait_and_starts_nothing_else(
     #[values("prod-cp-1", "prod-general-3")] machine: &str,
 ) {
     let mut world = outdated(weekly());
-    let before = instances(&world);
+    let before = vmis(&world);
     world.request(Request::Replace, machine, true);
     assert_eq!(stopped(&mut world, &before), [machine]);
 }
@@ -151,7 +151,7 @@ fn request_does_not_wait_and_starts_nothing_else(
 #[test]
 fn drains_scaling_and_revocation_do_not_wait() {
     let mut world = outdated(weekly());
-    let before = instances(&world);
+    let before = vmis(&world);
     world.edit(|cluster| cluster.spec.workers[0].replicas = 5);
     for step in [Step::StartMaintenance(0, 1), Step::Revoke] {
         world.step(step);
@@ -166,7 +166,7 @@ fn removal_of_the_identity_provider_does_not_wait() {
     let oidc = json!({ "issuerURL": "https://sso.example", "clientID": "guest" });
     let mut world =
         outdated(weekly().with(|spec| spec.control_plane.oidc = from_value(oidc).unwrap()));
-    let before = instances(&world);
+    let before = vmis(&world);
     world.edit(|cluster| cluster.spec.control_plane.oidc = None);
     assert_eq!(stopped(&mut world, &before), ["prod-cp-1"]);
     assert!(world.awaits_window() && !world.status().access.unwrap().provider);
@@ -179,7 +179,7 @@ fn other_flags_wait_while_the_identity_provider_is_removed() {
     }
     let oidc = json!({ "oidc-issuer-url": "https://sso.example", "oidc-client-id": "guest" });
     let mut world = outdated(weekly().with(|spec| flags(spec, oidc)));
-    let before = instances(&world);
+    let before = vmis(&world);
     let rest = json!({ "v": "4", "oidc-client-id": "guest" });
     world.edit(|cluster| flags(&mut cluster.spec, rest));
     assert_eq!(stopped(&mut world, &before), ["prod-cp-1"]);
@@ -269,7 +269,7 @@ fn images_edited_ahead_of_their_version_are_not_pinned() {
 #[test]
 fn upgrade_waits_for_a_freeze_of_the_same_edit() {
     let mut world = settled(cluster("prod").workers("general", 1).build());
-    let before = instances(&world);
+    let before = vmis(&world);
     for step in [
         Step::CloseWindow(true),
         Step::Upgrade(4),
@@ -339,7 +339,7 @@ fn skipped_minor_holds_no_repair(#[values((false, false), (true, false))] named:
 #[test]
 fn kubelet_that_is_newer_than_a_restored_control_plane_does_not_wait() {
     let mut world = outdated(weekly());
-    let before = instances(&world);
+    let before = vmis(&world);
     world.node_mut("prod-general-2").unwrap().kubelet_version = "v1.37.2".to_owned();
     assert_eq!(stopped(&mut world, &before), ["prod-general-2"]);
 }
@@ -370,7 +370,7 @@ fn renewal_waits_until_it_is_urgent(#[case] days: i64, #[case] waits: bool) {
     let world = outdated(weekly());
     let mut observed = world.observe();
     for certificate in observed.certificates.values_mut() {
-        certificate.ends = world.now() + SignedDuration::from_hours(24 * days);
+        certificate.not_after = world.now() + SignedDuration::from_hours(24 * days);
     }
     assert_eq!(world.dry_run_with(&observed).0.actions.is_empty(), waits);
 }
@@ -395,7 +395,7 @@ fn edit_with_a_missing_file_is_reported_and_not_promoted() {
 #[test]
 fn an_invalid_edit_does_not_outlast_a_take_back() {
     let mut world = outdated(weekly().with(|spec| spec.deletion.protected = Some(true)));
-    let before = instances(&world);
+    let before = vmis(&world);
     world.delete_cluster();
     // A new pool does not wait, but its correction would.
     world.edit(|cluster| {

@@ -166,10 +166,10 @@ impl Run {
                 .extend(differences(&world.contents(), &expected.1));
         } else {
             let (plan, _) = world.dry_run();
-            let (cause, action) = (plan.holds.first(), plan.actions.first());
+            let (cause, action) = (plan.blockers.first(), plan.actions.first());
             self.findings.faults.push(format!(
                 "the guest does not settle: {:?} {:?}",
-                cause.map(|hold| &hold.message),
+                cause.map(|blocker| &blocker.message),
                 action.map(guestcluster_planner::model::action::Action::id)
             ));
         }

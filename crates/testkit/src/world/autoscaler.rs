@@ -19,7 +19,11 @@ impl World {
         let state = &mut self.objects.autoscaler;
         let live = state.objects.entry((object.kind, object.name.clone()));
         let digest = body["metadata"]["annotations"][RENDER].as_str();
-        live.or_insert(CsiObject { meta, render: None }).render = digest.map(str::to_owned);
+        live.or_insert(CsiObject {
+            meta,
+            manifest_digest: None,
+        })
+        .manifest_digest = digest.map(str::to_owned);
         state.available |= object.kind == Kind::Deployment;
         if let (Kind::MachineSet, Some(size)) = (object.kind, body["spec"]["replicas"].as_u64()) {
             state

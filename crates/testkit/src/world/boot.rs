@@ -156,7 +156,7 @@ impl World {
     fn enter_epoch(&mut self, name: &str) {
         let epoch = self.guest.epoch;
         let names = self.guest.sans.clone();
-        let expires = self.now + self.certificate_life();
+        let expires = self.now + self.certificate_validity();
         if let Some(machine) = self.machines.get_mut(name) {
             machine.epoch = epoch;
             machine.sans = names;

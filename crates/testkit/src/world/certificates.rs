@@ -13,7 +13,7 @@ const YEAR: SignedDuration = SignedDuration::from_hours(8760);
 
 impl World {
     /// Returns the lifetime of a certificate that is issued now.
-    pub(super) fn certificate_life(&self) -> SignedDuration {
+    pub(super) fn certificate_validity(&self) -> SignedDuration {
         let life = self.in_force().and_then(|cluster| {
             let period = &cluster.spec.control_plane.certificate_validity_period;
             period.parse().ok()
@@ -23,7 +23,7 @@ impl World {
 
     /// Dates a kubeconfig that has just been written.
     pub(super) fn date_kubeconfig(&mut self) {
-        let life = SignedDuration::from_secs(ADMIN_LIFETIME).min(self.certificate_life());
+        let life = SignedDuration::from_secs(ADMIN_LIFETIME).min(self.certificate_validity());
         let name = names::secrets::kubeconfig(self.cluster_name());
         if let Some(secret) = self.objects.secrets.get_mut(&name) {
             secret.renew_at = Some(self.now + life * 2 / 3);

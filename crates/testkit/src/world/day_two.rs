@@ -67,7 +67,7 @@ impl World {
                 .services
                 .get_mut(&service.name)
                 .ok_or("no such Service")?
-                .render = Some(digest.clone());
+                .manifest_digest = Some(digest.clone());
             self.revocations.is_endpoint_closed = *selects != labels::ENDPOINT_SERVING;
             self.touch(service.kind, &service.name);
             return Ok(());

@@ -173,10 +173,10 @@ impl World {
             (name, &disk.phase, &disk.template_hash).hash(hasher);
         }
         for (name, policy) in &objects.network_policies {
-            (name, &policy.render).hash(hasher);
+            (name, &policy.manifest_digest).hash(hasher);
         }
         for (name, policy) in &objects.migration_policies {
-            (name, &policy.render).hash(hasher);
+            (name, &policy.manifest_digest).hash(hasher);
         }
         for (name, vm) in &objects.vms {
             write_vm(name, vm, hasher);

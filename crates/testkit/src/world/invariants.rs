@@ -141,7 +141,7 @@ impl World {
             Action::Delete { object, .. }
                 if self.is_redundant_slice(object)
                     || observed.stale_images.contains_key(&object.name)
-                    || object.kind == Kind::Instance && self.has_lost_address(&object.name) => {}
+                    || object.kind == Kind::Vmi && self.has_lost_address(&object.name) => {}
             Action::Delete { object, .. } if !desired.identity.deleting => {
                 self.check_delete(observed, object);
             }
@@ -303,7 +303,7 @@ impl World {
         let user_data = names::user_data_secret(&machine);
         let unused =
             !self.machines.contains_key(&machine) && !self.objects.secrets.contains_key(&user_data);
-        if object.kind != Kind::Instance {
+        if object.kind != Kind::Vmi {
             self.invariants.removed.insert(machine.clone());
         }
         if object.kind == Kind::DataVolume && unused {
@@ -323,7 +323,7 @@ impl World {
                 object.name
             ));
         }
-        let restarts = object.kind == Kind::Instance;
+        let restarts = object.kind == Kind::Vmi;
         if restarts && self.is_adopted(&machine) {
             self.violate(format!("adopted machine {machine} was restarted"));
         }
@@ -385,7 +385,7 @@ impl World {
         let objects = &self.objects;
         let meta = match object.kind {
             Kind::VirtualMachine => objects.vms.get(&object.name).map(|o| &o.meta),
-            Kind::Instance => objects.vmis.get(&object.name).map(|o| &o.meta),
+            Kind::Vmi => objects.vmis.get(&object.name).map(|o| &o.meta),
             Kind::Migration => objects
                 .migrations
                 .get(&object.name)
@@ -439,7 +439,7 @@ impl World {
             .is_none_or(|c| c.metadata.deletion_timestamp.is_some());
         let alone = self.guest.members.len() == 1
             && matches!(action, Action::Delete { object, .. }
-            if object.kind == Kind::Instance);
+            if object.kind == Kind::Vmi);
         if before && !self.has_quorum() && !deleting && !alone {
             self.violate(format!(
                 "{} {} broke quorum",

@@ -330,7 +330,7 @@ impl World {
             };
             vmi.host = host;
             if vmi.host.is_some() {
-                vmi.placed = Some(self.now);
+                vmi.scheduled_at = Some(self.now);
                 "Scheduled".clone_into(&mut vmi.phase);
             }
         }

@@ -47,7 +47,7 @@ impl World {
     pub(super) fn migrate_machines(&mut self) {
         let names: Vec<String> = self.objects.migrations.keys().cloned().collect();
         for name in names {
-            let active = |t: &MigrationState| t.migration.progress == Progress::Moves;
+            let active = |t: &MigrationState| t.migration.progress == Progress::Running;
             let state = self.objects.migrations.get(&name).filter(|t| active(t));
             let Some(state) = state.cloned() else {
                 continue;
@@ -132,11 +132,11 @@ impl World {
     pub(super) fn place_targets(&self, infra: &mut Infra) {
         for state in self.objects.migrations.values() {
             let machine = state.migration.meta.machine.as_ref();
-            let mut allocations = infra.holdings.iter();
+            let mut allocations = infra.allocations.iter();
             let source = allocations.find(|allocation| Some(&allocation.machine) == machine);
             if let (Some(host), Some(source)) = (&state.target, source.cloned()) {
                 infra.usage.allocate(host, &source.requests);
-                infra.holdings.push(Allocation {
+                infra.allocations.push(Allocation {
                     host: host.clone(),
                     ..source
                 });

@@ -34,7 +34,7 @@ impl World {
             .in_force()
             .is_some_and(|cluster| needs_services(&cluster, &self.objects.services))
         {
-            return Probe::NotAsked;
+            return Probe::NotProbed;
         }
         match self.reach_guest() {
             Ok(()) => Probe::Known(self.guest.services.clone()),

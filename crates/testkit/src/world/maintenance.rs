@@ -81,7 +81,7 @@ impl World {
             });
         }
         let all = self.maintenances.iter();
-        infra.emptied = all
+        infra.draining_hosts = all
             .filter_map(|(host, policy)| Some((host.clone(), (*policy)?)))
             .collect();
     }

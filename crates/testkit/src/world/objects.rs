@@ -110,7 +110,7 @@ impl Objects {
             Kind::MachineSet | Kind::Machine | Kind::TlsRoute => None,
             Kind::VolumeSnapshot => Some(&mut self.csi.snapshots.as_mut()?.get_mut(name)?.meta),
             Kind::VirtualMachine => self.vms.get_mut(name).map(|vm| &mut vm.meta),
-            Kind::Instance => self.vmis.get_mut(name).map(|i| &mut i.meta),
+            Kind::Vmi => self.vmis.get_mut(name).map(|i| &mut i.meta),
             Kind::Migration => self.migrations.get_mut(name).map(|t| &mut t.migration.meta),
             Kind::MigrationPolicy => self.migration_policies.get_mut(name).map(|p| &mut p.meta),
             Kind::DataVolume => self
@@ -228,20 +228,29 @@ impl World {
                 self.objects.migrations.insert(name, state);
             }
             Kind::NetworkPolicy => {
-                let policy = NetworkPolicy { meta, render };
+                let policy = NetworkPolicy {
+                    meta,
+                    manifest_digest: render,
+                };
                 self.objects.network_policies.insert(name, policy);
             }
             Kind::MigrationPolicy => {
-                let policy = MigrationPolicy { meta, render };
+                let policy = MigrationPolicy {
+                    meta,
+                    manifest_digest: render,
+                };
                 self.objects.migration_policies.insert(name, policy);
             }
             Kind::ServiceAccount | Kind::Role | Kind::RoleBinding | Kind::Deployment => {
-                let live = CsiObject { meta, render };
+                let live = CsiObject {
+                    meta,
+                    manifest_digest: render,
+                };
                 self.objects.csi.objects.insert(object.kind, live);
             }
             Kind::Claim
             | Kind::Secret
-            | Kind::Instance
+            | Kind::Vmi
             | Kind::MachineSet
             | Kind::Machine
             | Kind::VolumeSnapshot
@@ -276,7 +285,7 @@ impl World {
             mirrored_ports: mirrored_ports(body),
             source_ranges: source_ranges(body),
             exposed_ports: exposed_ports(&body["spec"]).collect(),
-            render: digest(body),
+            manifest_digest: digest(body),
             selected: selects_machine(body).then(Vec::new),
             ..Service::default()
         }
@@ -292,7 +301,7 @@ impl World {
         }
         self.touch(object.kind, &object.name);
         if let Some(live) = self.objects.csi.objects.get_mut(&object.kind) {
-            live.render = digest(&object.body);
+            live.manifest_digest = digest(&object.body);
         }
         if let Some(slice) = self.objects.slices.get_mut(&object.name)
             && object.kind == Kind::EndpointSlice
@@ -305,7 +314,7 @@ impl World {
             service.mirrored_ports = mirrored_ports(&object.body);
             service.source_ranges = source_ranges(&object.body);
             service.exposed_ports = exposed_ports(&object.body["spec"]).collect();
-            service.render = digest(&object.body);
+            service.manifest_digest = digest(&object.body);
             if selects_machine(&object.body) {
                 service.selected.get_or_insert_default();
             }
@@ -313,12 +322,12 @@ impl World {
         if let Some(policy) = self.objects.network_policies.get_mut(&object.name)
             && object.kind == Kind::NetworkPolicy
         {
-            policy.render = text(&object.body["metadata"]["annotations"][RENDER]);
+            policy.manifest_digest = text(&object.body["metadata"]["annotations"][RENDER]);
         }
         if let Some(policy) = self.objects.migration_policies.get_mut(&object.name)
             && object.kind == Kind::MigrationPolicy
         {
-            policy.render = digest(&object.body);
+            policy.manifest_digest = digest(&object.body);
         }
     }
 
@@ -367,11 +376,7 @@ impl World {
         match kind {
             _ if autoscaler::owns(kind, name) => self.delete_autoscaler_object(kind, name),
             Kind::MachineSet | Kind::Machine | Kind::TlsRoute | Kind::VolumeSnapshot => {}
-            Kind::VirtualMachine
-            | Kind::Instance
-            | Kind::Migration
-            | Kind::DataVolume
-            | Kind::Claim => {
+            Kind::VirtualMachine | Kind::Vmi | Kind::Migration | Kind::DataVolume | Kind::Claim => {
                 if let Some(meta) = self.objects.meta(kind, name) {
                     meta.deleting = true;
                 }

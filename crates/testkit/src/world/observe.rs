@@ -43,7 +43,7 @@ impl World {
         let (guest, etcd) = if probed {
             (self.probe_guest(), self.probe_etcd())
         } else {
-            (Probe::NotAsked, Probe::NotAsked)
+            (Probe::NotProbed, Probe::NotProbed)
         };
         Observed {
             rejections: self.rejections.clone(),
@@ -64,7 +64,7 @@ impl World {
             vms: objects.vms.clone(),
             csi: self.observe_csi(),
             autoscaler: objects.autoscaler.clone(),
-            instances: self.labelled_vmis(),
+            vmis: self.labelled_vmis(),
             migrations: objects
                 .migrations
                 .iter()
@@ -78,12 +78,12 @@ impl World {
             snapshot_server: self.snapshot_server(),
             snapshot_failure: self.snapshot_failure(),
             damaged_secrets: self.damaged.clone(),
-            taken: self.taken.clone(),
+            name_conflicts: self.taken.clone(),
             init_unfinished: probed && !self.guest.complete,
             local_volumes: self.probe_local_volumes(&guest),
             guest,
             etcd,
-            endpoint: Probe::NotAsked,
+            endpoint: Probe::NotProbed,
             guest_services: self.probe_services(),
             addons: self.controllers.addons.report.clone(),
             backups: self.observe_backups(),
@@ -116,7 +116,7 @@ impl World {
             if let (Some(host), Some(pool)) = (&vmi.host, pool) {
                 let requests = pool.requests();
                 infra.usage.allocate(host, &requests);
-                infra.holdings.push(Allocation {
+                infra.allocations.push(Allocation {
                     machine: name.clone(),
                     host: host.clone(),
                     requests,
@@ -131,11 +131,11 @@ impl World {
         let cluster = self.cluster.as_ref().filter(|_| self.n_plus_one)?;
         let desired = Desired::parse(cluster, &Settings::default()).ok()?;
         let mut fleet = Fleet::default();
-        n_plus_one::add_guest(&mut fleet, &desired, &self.status(), &infra.holdings);
+        n_plus_one::add_guest(&mut fleet, &desired, &self.status(), &infra.allocations);
         let mut results = n_plus_one::analyze(&fleet, &infra.hosts, &infra.usage);
         let guest = format!("{}/{}", desired.identity.namespace, desired.identity.name);
         Some(FleetView {
-            outlook: results.guests.remove(&guest),
+            analysis: results.guests.remove(&guest),
             fleet: Arc::new(fleet),
         })
     }
@@ -193,7 +193,7 @@ impl World {
             let vm = self.objects.vms.get(name)?;
             let serves = vm.ready && role_of(name) == Role::ControlPlane;
             let certificate = Certificate {
-                ends: machine.expires,
+                not_after: machine.expires,
                 names: machine.sans.clone(),
             };
             serves.then(|| (name.clone(), certificate))
@@ -224,7 +224,7 @@ impl World {
             role_of(name) == Role::ControlPlane && vmi.phase == "Running" && has_address
         };
         if !self.objects.vmis.iter().any(is_dialable) {
-            return Probe::NotAsked;
+            return Probe::NotProbed;
         }
         if self.has(Fault::GuestUnreachable) || !self.has_quorum() {
             return Probe::Unreachable("no member answers".to_owned());

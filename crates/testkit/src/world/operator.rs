@@ -58,13 +58,9 @@ impl Executor for Run<'_> {
             _ => (true, Outcome::Done),
         };
         let (world, mut result) = (&mut *self.world, Ok(()));
-        if let Some(machine) = action.needs_same_instance() {
+        if let Some(machine) = action.needs_same_vmi() {
             // The operator reads the VMI again first.
-            let known = self
-                .observed
-                .instances
-                .get(machine)
-                .map(|vmi| &vmi.meta.uid);
+            let known = self.observed.vmis.get(machine).map(|vmi| &vmi.meta.uid);
             let live = world.objects.vmis.get(machine);
             let own = live.filter(|vmi| vmi.meta.machine.is_some());
             if own.is_some_and(|vmi| Some(&vmi.meta.uid) != known) {
@@ -448,7 +444,7 @@ impl World {
         let Some(old) = &self.last_observed else {
             return fresh;
         };
-        let known = old.guest.known().is_some() && fresh.guest != Probe::NotAsked;
+        let known = old.guest.known().is_some() && fresh.guest != Probe::NotProbed;
         let tolerated = known
             && (1..=TOLERATED_PROBE_FAILURES).contains(&self.failures)
             && !self.is_single_step();

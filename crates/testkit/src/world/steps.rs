@@ -241,7 +241,7 @@ impl World {
     pub fn run_until_settled(&mut self, max_ticks: u32) -> bool {
         self.run_until(max_ticks, |world, plan| {
             let removing = recorded(&world.status()).any(|machine| machine.phase == "Leaving");
-            let disrupting = removing || plan.departures.as_ref().is_none_or(|d| !d.is_empty());
+            let disrupting = removing || plan.removals.as_ref().is_none_or(|d| !d.is_empty());
             world.is_ready() && world.is_up_to_date() && plan.actions.is_empty() && !disrupting
         })
     }
@@ -292,7 +292,7 @@ impl World {
         }
         self.broken_nodes.retain(|name| name != machine);
         self.broken_nodes.extend(pause.map(|_| machine.to_owned()));
-        self.touch(Kind::Instance, machine);
+        self.touch(Kind::Vmi, machine);
     }
 
     /// Sets the VM's run strategy, as a user would without admission policies.

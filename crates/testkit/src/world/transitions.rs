@@ -296,8 +296,9 @@ impl World {
     pub(crate) fn needs_intervention(&self) -> bool {
         let (plan, _) = self.dry_run();
         let is_loss = |reason| matches!(reason, Reason::QuorumLost | Reason::Lost);
-        let reports_loss = |blocker: &Blocker| is_loss(blocker.reason) && blocker.needs_person;
-        !self.has_quorum() && plan.holds.iter().any(reports_loss)
+        let reports_loss =
+            |blocker: &Blocker| is_loss(blocker.reason) && blocker.needs_intervention;
+        !self.has_quorum() && plan.blockers.iter().any(reports_loss)
     }
 
     /// Whether an adopted etcd member is down, which it cannot recover from.
@@ -329,7 +330,7 @@ impl World {
             return Some(format!("not settled: {:#?}", world.status().conditions));
         }
         let (plan, _) = world.dry_run();
-        if !world.is_idle() || plan.departures.is_none_or(|left| !left.is_empty()) {
+        if !world.is_idle() || plan.removals.is_none_or(|left| !left.is_empty()) {
             return Some(format!("not idle: {:?}", plan.actions));
         }
         world.membership_error()

@@ -83,7 +83,9 @@ impl World {
     pub fn pin_volume(&mut self, pvc: &str, label: &str, values: &[&str]) {
         let requirement = SelectorRequirement {
             of: SelectorKey::Label(label.to_owned()),
-            test: SelectorOperator::In(values.iter().map(|value| (*value).to_owned()).collect()),
+            operator: SelectorOperator::In(
+                values.iter().map(|value| (*value).to_owned()).collect(),
+            ),
         };
         let terms = vec![vec![requirement]];
         self.volume_affinities
@@ -104,7 +106,7 @@ impl World {
         let volumes = pvcs.map(|pvc| {
             let volume = Volume {
                 name: format!("pv-{pvc}"),
-                reach: self.volume_affinities.get(pvc).cloned(),
+                affinity: self.volume_affinities.get(pvc).cloned(),
             };
             (pvc.clone(), volume)
         });

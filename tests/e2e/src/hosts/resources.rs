@@ -170,7 +170,7 @@ fn summed(pod: &Pod, part: fn(&Container) -> Option<&Amounts>) -> anyhow::Result
     let init = spec.init_containers.iter().flatten().map(|container| {
         Ok(InitContainer {
             requests: read(part(container))?,
-            stays: container.restart_policy.as_deref() == Some("Always"),
+            is_sidecar: container.restart_policy.as_deref() == Some("Always"),
         })
     });
     let containers = spec.containers.iter();
@@ -179,7 +179,7 @@ fn summed(pod: &Pod, part: fn(&Container) -> Option<&Amounts>) -> anyhow::Result
             .map(|container| read(part(container)))
             .collect::<anyhow::Result<_>>()?,
         init: init.collect::<anyhow::Result<_>>()?,
-        whole: Requests::new(),
+        pod_level: Requests::new(),
         overhead: read(spec.overhead.as_ref())?,
     };
     Ok(shape.requests())

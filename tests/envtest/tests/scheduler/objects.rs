@@ -156,7 +156,7 @@ fn container(name: &str, requests: &Requests) -> Value {
 
 fn init_container(index: usize, init: &InitContainer) -> Value {
     let mut container = container(&format!("init-{index}"), &init.requests);
-    if init.stays {
+    if init.is_sidecar {
         container["restartPolicy"] = "Always".into();
     }
     container
@@ -170,8 +170,8 @@ fn spec(shape: &PodShape) -> Value {
         "containers": containers.collect::<Vec<_>>(),
         "initContainers": init.map(|(index, init)| init_container(index, init)).collect::<Vec<_>>(),
     });
-    if shape.whole != Requests::new() {
-        spec["resources"] = json!({ "requests": amounts(&shape.whole) });
+    if shape.pod_level != Requests::new() {
+        spec["resources"] = json!({ "requests": amounts(&shape.pod_level) });
     }
     if shape.overhead != Requests::new() {
         spec["runtimeClassName"] = RUNTIME_CLASS.into();

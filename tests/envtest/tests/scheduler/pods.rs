@@ -38,7 +38,7 @@ pub fn launcher_shape(launcher: &Launcher) -> PodShape {
         requests: Requests::new()
             .with("cpu", Quantity::from_milli(15))
             .with("memory", Quantity::units(60_000_000)),
-        stays: true,
+        is_sidecar: true,
     };
     PodShape {
         containers: vec![compute.collect()],
@@ -57,11 +57,11 @@ pub fn random(rng: &mut StdRng) -> ExistingPod {
     for _ in 0..rng.random_range(0..3) {
         shape.init.push(InitContainer {
             requests: container(rng, false),
-            stays: rng.random_bool(0.4),
+            is_sidecar: rng.random_bool(0.4),
         });
     }
     if !extended && rng.random_bool(0.15) {
-        shape.whole = pod_level(rng, &shape.requests());
+        shape.pod_level = pod_level(rng, &shape.requests());
     }
     if rng.random_bool(0.15) {
         shape.overhead = overhead();

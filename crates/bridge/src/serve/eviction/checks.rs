@@ -17,11 +17,13 @@ const NO_RESTART_STRATEGIES: [&str; 3] = ["RerunOnFailure", "Manual", "Halted"];
 
 /// Returns whether an eviction is requested and the VMI is not yet terminating.
 pub(in crate::serve) fn needs_eviction(observed: &Observed, machine: &Machine) -> bool {
-    let Some(vmi) = &machine.instance else {
+    let Some(vmi) = &machine.vmi else {
         return false;
     };
-    let local_host = machine.host().filter(|_| machine.place == Infra::Here);
-    let in_maintenance = local_host.is_some_and(|host| observed.emptied.contains_key(host));
+    let local_host = machine
+        .host()
+        .filter(|_| machine.infra_cluster == Infra::Here);
+    let in_maintenance = local_host.is_some_and(|host| observed.draining_hosts.contains_key(host));
     let is_live = vmi.metadata.deletion_timestamp.is_none();
     is_live && (machine.is_evicted() || in_maintenance)
 }
@@ -38,7 +40,7 @@ pub(in crate::serve) fn is_eviction_reported(machine: &Machine) -> bool {
 /// A deleted Node has no Pods left.
 pub(super) fn has_joined(observed: &Observed, machine: &Machine, now: Timestamp) -> bool {
     let joined = join::recorded_join(machine).map(|join| join.vmi);
-    let is_booting = machine.instance.as_ref().is_some_and(|vmi| {
+    let is_booting = machine.vmi.as_ref().is_some_and(|vmi| {
         let uid = vmi.metadata.uid.as_deref();
         let is_first = joined.is_none_or(|joined| Some(joined) == uid);
         is_first && within_join_timeout(vmi, now)
@@ -64,7 +66,7 @@ pub(super) fn live_migrates(machine: &Machine, vmi: &VirtualMachineInstance) -> 
 /// Returns whether the machine is running and ready. A failed machine counts until it is replaced.
 pub(super) fn is_available(observed: &Observed, machine: &Machine) -> bool {
     let is_live = |vmi: &&VirtualMachineInstance| vmi.metadata.deletion_timestamp.is_none();
-    let live = machine.instance.as_ref().filter(is_live);
+    let live = machine.vmi.as_ref().filter(is_live);
     let is_running = |vmi| {
         let uses_other_port =
             fails_only_our_probe(machine, vmi) && quorum::is_listed(observed, machine);

@@ -34,8 +34,9 @@ pub(in crate::serve) fn plan(observed: &Observed, now: Timestamp, plan: &mut Pla
 }
 
 fn forced_vmi<'a>(observed: &Observed, machine: &'a Machine) -> Option<&'a VirtualMachineInstance> {
-    let (vm, vmi) = (machine.vm.as_ref()?, machine.instance.as_ref()?);
-    let is_forced = machine.place == Infra::Here && observed.forced.contains(machine.host()?);
+    let (vm, vmi) = (machine.vm.as_ref()?, machine.vmi.as_ref()?);
+    let is_forced =
+        machine.infra_cluster == Infra::Here && observed.forced.contains(machine.host()?);
     let is_ours = owns_vm(machine, vm)
         && !vm.labels().contains_key(labels::ADOPTED)
         && !observed.is_moved(&machine.object);
@@ -45,10 +46,7 @@ fn forced_vmi<'a>(observed: &Observed, machine: &'a Machine) -> Option<&'a Virtu
 
 fn is_any_stopping(observed: &Observed, plan: &Plan) -> bool {
     let stops = |action: &Action| matches!(action, Action::DeleteInstance(_) | Action::DeleteVm(_));
-    let mut vmis = observed
-        .machines
-        .values()
-        .filter_map(|m| m.instance.as_ref());
+    let mut vmis = observed.machines.values().filter_map(|m| m.vmi.as_ref());
     plan.actions.iter().any(stops) || vmis.any(|vmi| vmi.metadata.deletion_timestamp.is_some())
 }
 

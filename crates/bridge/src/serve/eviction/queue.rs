@@ -55,7 +55,7 @@ pub(super) fn check_is_next(
 
 /// Returns whether only the queue delays this machine's eviction.
 fn is_evictable(observed: &Observed, machine: &Machine, now: Timestamp) -> bool {
-    let vmi = machine.instance.as_ref();
+    let vmi = machine.vmi.as_ref();
     let migrates = vmi.is_some_and(|vmi| live_migrates(machine, vmi));
     let is_terminal = diagnosis::is_terminal(machine);
     let is_excluded = migrates || is_terminal || machine.is_paused() || machine.is_deleting();

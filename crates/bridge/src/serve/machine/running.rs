@@ -87,7 +87,7 @@ fn bootstrapped(
     let reason = match &observed.guest {
         Probe::Known(_) => "its Node has not registered".to_owned(),
         Probe::Unreachable(reason) => format!("the guest API is unreachable: {reason}"),
-        Probe::NotAsked => return Verdict::holds(),
+        Probe::NotProbed => return Verdict::holds(),
     };
     plan.requeue_at(now + NODE_POLL);
     let message = format!("VM not bootstrapped yet: {reason}");
@@ -104,7 +104,7 @@ fn link_node(
 ) -> (bool, Option<String>) {
     let is_linked = machine.was_linked();
     let Some(node) = observed.node(machine) else {
-        if !is_linked && !matches!(observed.guest, Probe::NotAsked) {
+        if !is_linked && !matches!(observed.guest, Probe::NotProbed) {
             plan.requeue_at(now + NODE_POLL);
         }
         return (is_linked, None);

@@ -260,7 +260,7 @@ fn balancer(cluster: &Snapshot, guest: &PlannedGuest) -> Option<Value> {
 
 fn egress_policy(cluster: &Snapshot) -> Option<Value> {
     let settings = cluster.settings();
-    let mut closed = settings.infra_pod_ranges;
+    let mut closed = settings.infra_pod_cidrs;
     for host in cluster.nodes.iter().flatten() {
         let cidrs = host.spec.pod_cidrs.iter();
         closed.extend(

@@ -63,15 +63,20 @@ impl Capacity {
         match self.analysis.hosts.get(name)? {
             Feasibility::Fits => capacity.fits = Some(true),
             Feasibility::Short {
-                homeless,
+                unplaced,
                 why,
-                cure,
+                recommendation,
             } => {
                 capacity.fits = Some(false);
-                capacity.shortfall = Some(shortfall_message(name, homeless, why, cure.as_deref()));
-                capacity.unplaced = homeless;
+                capacity.shortfall = Some(shortfall_message(
+                    name,
+                    unplaced,
+                    why,
+                    recommendation.as_deref(),
+                ));
+                capacity.unplaced = unplaced;
             }
-            Feasibility::NotKnown | Feasibility::NotAsked => {}
+            Feasibility::Inconclusive | Feasibility::NotAnalyzed => {}
         }
         Some(capacity)
     }

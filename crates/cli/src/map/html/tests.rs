@@ -85,9 +85,9 @@ impl Site {
                 }
                 .to_owned(),
                 vm: Some(machine.clone()),
-                instance: Some("Running".to_owned()),
+                vmi: Some("Running".to_owned()),
                 host: Some(host),
-                state: State::Runs,
+                state: State::Running,
                 machine,
                 ..Link::default()
             });
@@ -150,7 +150,7 @@ fn members_that_are_already_down_do_not_keep_quorum() {
     let faults: [fn(&mut Site); 3] = [
         |site| site.nodes[2].status.conditions.clear(),
         |site| drop(site.nodes.remove(2)),
-        |site| site.links[2].instance = Some("Scheduled".to_owned()),
+        |site| site.links[2].vmi = Some("Scheduled".to_owned()),
     ];
     for fault in faults {
         let mut site = Site::small();
@@ -194,7 +194,7 @@ fn escapes_names() {
     site.add_pool(&format!("{name}/{name}"), name, 1, &[1, 1]);
     site.links[0].host = Some(name.to_owned());
     site.links[0].role = name.to_owned();
-    site.links[0].state = State::MovesTo(name.to_owned());
+    site.links[0].state = State::MigratingTo(name.to_owned());
     let page = site.with_map(html);
     assert!(!page.contains("<img") && page.contains("&quot;&gt;&lt;img&gt;"));
 }

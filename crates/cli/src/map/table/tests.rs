@@ -21,10 +21,10 @@ fn link(guest: &str, pool: &str, ordinal: u32, host: Option<&str>) -> Link {
         role: role.to_owned(),
         pool: pool.to_owned(),
         vm: Some(machine.clone()),
-        instance: Some("Running".to_owned()),
+        vmi: Some("Running".to_owned()),
         pod: Some(format!("virt-launcher-{machine}-x7k2p")),
         host: host.map(str::to_owned),
-        state: State::Runs,
+        state: State::Running,
         machine,
     }
 }
@@ -43,11 +43,11 @@ fn links() -> Vec<Link> {
         link("dev", "w", 3, None),
         link("dev", "w", 4, Some("host-9")),
     ];
-    links[6].state = State::MovesTo("host-3".to_owned());
-    links[7].state = State::Waits;
-    links[7].instance = Some("Scheduling".to_owned());
+    links[6].state = State::MigratingTo("host-3".to_owned());
+    links[7].state = State::Pending;
+    links[7].vmi = Some("Scheduling".to_owned());
     links[8].state = State::Off;
-    (links[8].instance, links[8].pod) = (None, None);
+    (links[8].vmi, links[8].pod) = (None, None);
     links[9].vm = None;
     links
 }

@@ -124,7 +124,7 @@ pub(crate) fn migration(
         progress: match phase {
             Some("Succeeded") => Progress::Succeeded,
             Some("Failed") => Progress::Failed,
-            Some(_) | None => Progress::Moves,
+            Some(_) | None => Progress::Running,
         },
     }
 }
@@ -132,7 +132,7 @@ pub(crate) fn migration(
 pub(crate) fn migration_policy(object: &kubevirt::MigrationPolicy) -> MigrationPolicy {
     MigrationPolicy {
         meta: meta(object),
-        render: object.annotations().get(RENDER).cloned(),
+        manifest_digest: object.annotations().get(RENDER).cloned(),
     }
 }
 
@@ -230,8 +230,8 @@ mod tests {
                 json!({ "metadata": {}, "spec": { "vmiName": "a-cp-1" }, "status": status });
             migration(&serde_json::from_value(object).unwrap(), &[]).progress
         };
-        assert_eq!(progress(Value::Null), Progress::Moves);
-        assert_eq!(progress(json!({ "phase": "Running" })), Progress::Moves);
+        assert_eq!(progress(Value::Null), Progress::Running);
+        assert_eq!(progress(json!({ "phase": "Running" })), Progress::Running);
         assert_eq!(
             progress(json!({ "phase": "Succeeded" })),
             Progress::Succeeded

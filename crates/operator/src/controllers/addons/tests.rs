@@ -154,7 +154,7 @@ fn reports_only_a_lasting_error_and_only_once() {
     };
     let target = ClientKey {
         cluster: key.clone(),
-        authority: guestcluster_planner::model::action::CaKind::Kubernetes,
+        ca: guestcluster_planner::model::action::CaKind::Kubernetes,
         secret_version: String::new(),
         url: String::new(),
         server_name: None,

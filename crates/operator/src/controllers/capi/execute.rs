@@ -286,7 +286,11 @@ impl Context {
         let name = secrets::kubeconfig(&key.name);
         let client = self.guests.patient(key, &name).await?;
         let guest = GuestApi {
-            way: Connection::Client(patient::yielding(client, self.queue.clone(), key.clone())),
+            connection: Connection::Client(patient::yielding(
+                client,
+                self.queue.clone(),
+                key.clone(),
+            )),
             calls: &Writer::new(managers::GUEST, patient::CALL_TIMEOUT),
         };
         match action {

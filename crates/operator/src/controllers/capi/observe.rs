@@ -53,7 +53,7 @@ impl Context {
             self.observe_machine(object, cached, state)
         };
         let mut observed = Observed {
-            dialect: self.schemas().0,
+            schema: self.schemas().0,
             contract: self.schemas().1,
             namespace: key.namespace.to_string(),
             name: key.name.to_string(),
@@ -63,7 +63,7 @@ impl Context {
                 .map(|object| (object.name_any(), machine(object)))
                 .collect(),
             forced: maintenance::forced_hosts(self.maintenances.all().iter().map(AsRef::as_ref)),
-            emptied: self.hosts_in_maintenance(),
+            draining_hosts: self.hosts_in_maintenance(),
             refused: state.rejections.get("").map(refusal),
             ..Observed::default()
         };
@@ -98,14 +98,14 @@ impl Context {
     ) {
         let location = service_location(key, infra);
         let infra_cluster = self.infra_cluster(key, location.as_ref());
-        observed.place = infra_of(&infra_cluster);
+        observed.infra_cluster = infra_of(&infra_cluster);
         if let Ok(infra_cluster) = &infra_cluster {
             let namespace =
-                serve::service_namespace(observed.place.namespace(&key.namespace), infra);
+                serve::service_namespace(observed.infra_cluster.namespace(&key.namespace), infra);
             let name = NamespacedName::new(namespace, &names::endpoint_service(&key.name));
             let service = infra_cluster.services.get(&name);
             observed.service = service.map(|service| (*service).clone());
-            observed.namesake = self.conflicting_cluster(key, infra);
+            observed.conflicting_cluster = self.conflicting_cluster(key, infra);
         }
         // Nodes of external clusters are not watched.
         if location.is_none() {
@@ -154,7 +154,7 @@ impl Context {
         let mut machine = Machine {
             object: object.clone(),
             owner: owner.map(|owner| (*owner).clone()),
-            place: infra_of(&cached.infra_cluster),
+            infra_cluster: infra_of(&cached.infra_cluster),
             refused: state.rejections.get(&object.name_any()).map(refusal),
             restore_refused: state
                 .restore_rejections
@@ -167,11 +167,11 @@ impl Context {
         };
         let key = NamespacedName::new(machine.vm_namespace(), machine.name());
         machine.vm = infra_cluster.vms.get(&key).map(|vm| (*vm).clone());
-        machine.instance = infra_cluster.vmis.get(&key).map(|vmi| (*vmi).clone());
+        machine.vmi = infra_cluster.vmis.get(&key).map(|vmi| (*vmi).clone());
         let local = machine
-            .instance
+            .vmi
             .as_ref()
-            .filter(|_| machine.place == Infra::Here);
+            .filter(|_| machine.infra_cluster == Infra::Here);
         machine.eviction = local.and_then(|vmi| drains::eviction(&self.site.stores, vmi));
         machine.launcher = cached.launcher(&key);
         machine.user_data = cached.user_data(infra_cluster, &machine);
@@ -230,7 +230,7 @@ impl Context {
             .secrets
             .get(&NamespacedName::new(&key.namespace, &name))
         else {
-            return Probe::NotAsked;
+            return Probe::NotProbed;
         };
         let time = monotonic();
         if let Some((probed_at, result)) = &state.guest
@@ -242,7 +242,7 @@ impl Context {
         let result = match self.guests.client(key, &name, &version).await {
             Ok(client) => {
                 let guest = GuestApi {
-                    way: Connection::Client(client),
+                    connection: Connection::Client(client),
                     calls: &self.guest_calls,
                 };
                 guest.probe_drains(filter).await

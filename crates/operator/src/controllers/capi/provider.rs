@@ -45,7 +45,7 @@ pub(crate) struct Provider {
     /// HostMaintenances.
     pub maintenances: Store<HostMaintenance>,
     /// Shares the provider's machines with the other controllers.
-    pub bridged: CapiMachines,
+    pub capi_machines: CapiMachines,
     /// The N+1 analyzer.
     pub analyzer: Analyzer,
     /// Reads Secrets.
@@ -86,7 +86,7 @@ pub(crate) async fn run(config: Provider, health: &Health, shutdown: &Shutdown) 
         blocker.map_or(Ok(()), Err)
     });
     let (schema, contract) = tokio::select! {
-        found = wait_for_crds(&config.client, &not_ready, |found| config.bridged.set_expected(found)) => found,
+        found = wait_for_crds(&config.client, &not_ready, |found| config.capi_machines.set_expected(found)) => found,
         _ = shutdown.requested() => return,
     };
     info!(?schema, ?contract, "serving Cluster API");
@@ -122,7 +122,7 @@ pub(crate) async fn run(config: Provider, health: &Health, shutdown: &Shutdown) 
         not_ready.set(Some("waiting for Cluster API caches to sync"));
         wait_for_sync(&watches.gates).await;
         not_ready.set(None);
-        config.bridged.set_synced(Caches {
+        config.capi_machines.set_synced(Caches {
             stores: context.stores.clone(),
             vms: context.local.vms.clone(),
             vmis: context.local.vmis.clone(),

@@ -205,7 +205,7 @@ mod tests {
             hosts: Watch::new(Api::all(client.clone())).split().0,
             maintenances: Watch::new(Api::all(client.clone())).split().0,
             priority_classes: Watch::new(Api::all(client.clone())).split().0,
-            bridged: CapiMachines::new(true),
+            capi_machines: CapiMachines::new(true),
             analyzer: Analyzer::default(),
             secrets: SecretReader::new(client.clone(), writer.clone()),
             writers: [writer.clone(), writer.clone(), writer],

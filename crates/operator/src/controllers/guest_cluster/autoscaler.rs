@@ -56,7 +56,7 @@ fn add<K: Resource>(state: &mut AutoscalerState, scope: &Scope<'_>, kind: Kind, 
     for live in of_cluster(store, scope.key, &scope.desired.identity.uid) {
         let object = CsiObject {
             meta: convert::meta(live.as_ref()),
-            render: live.annotations().get(RENDER).cloned(),
+            manifest_digest: live.annotations().get(RENDER).cloned(),
         };
         state.objects.insert((kind, live.name_any()), object);
     }

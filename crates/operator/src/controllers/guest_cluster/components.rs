@@ -71,8 +71,14 @@ impl Watch {
             .map(|own| leases::is_used(&own.extra_args));
         let (clients, calls) = (guests.cache.clone(), guests.calls.clone());
         let reads = on_worker(async move {
-            let (way, calls) = (Connection::Door(&clients, &target), &calls);
-            let (guest, mut leases) = (GuestApi { way, calls }, Vec::new());
+            let (way, calls) = (Connection::Cached(&clients, &target), &calls);
+            let (guest, mut leases) = (
+                GuestApi {
+                    connection: way,
+                    calls,
+                },
+                Vec::new(),
+            );
             for (name, is_used) in CONTROLLERS.into_iter().zip(used) {
                 leases.push(if is_used {
                     guest.lease(name).await
@@ -103,8 +109,13 @@ impl Watch {
     async fn list_pods(&mut self, guests: GuestClients<'_>, target: ClientKey) {
         let (clients, calls) = (guests.cache.clone(), guests.calls.clone());
         let list = on_worker(async move {
-            let (way, calls) = (Connection::Door(&clients, &target), &calls);
-            GuestApi { way, calls }.etcd_pods().await
+            let (way, calls) = (Connection::Cached(&clients, &target), &calls);
+            GuestApi {
+                connection: way,
+                calls,
+            }
+            .etcd_pods()
+            .await
         });
         if let Ok(nodes) = list.await {
             self.found.etcd_pods = Some(nodes);

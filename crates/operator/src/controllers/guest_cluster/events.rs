@@ -83,7 +83,7 @@ fn action_event(
         },
         Action::Delete { object, .. } => match object.kind {
             Kind::VirtualMachine => ("MachineDeleted", vm(&object.name)),
-            Kind::Instance => ("MachineMoved", related(object.kind, &object.name)),
+            Kind::Vmi => ("MachineMoved", related(object.kind, &object.name)),
             Kind::Migration => ("MigrationCalledOff", related(object.kind, &object.name)),
             _ => return None,
         },

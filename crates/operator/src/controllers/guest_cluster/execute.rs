@@ -89,7 +89,9 @@ impl Executor for Attempts<'_, '_> {
             Err(Error::Infra(CallError::Taken { call, owner })) => {
                 warn!(cluster = %self.run.scope.key, %call, %owner, "name is already in use");
                 for name in conflict_names(action, &self.run.scope.desired.identity.name) {
-                    self.state.taken.insert(name, (owner.clone(), time));
+                    self.state
+                        .name_conflicts
+                        .insert(name, (owner.clone(), time));
                 }
                 self.execution.name_conflict = true;
             }
@@ -211,7 +213,7 @@ async fn execute_action(
         run,
         action,
     };
-    if let Some(machine) = action.needs_same_instance() {
+    if let Some(machine) = action.needs_same_vmi() {
         disruption::ensure_not_restarted(objects, machine).await?;
     }
     match action {
@@ -232,10 +234,7 @@ async fn execute_action(
             object,
             annotations,
         } => metadata::annotate(objects, object, annotations).await,
-        Action::MintAuthority {
-            authority,
-            metadata,
-        } => credentials.create_ca(*authority, key, metadata).await,
+        Action::MintAuthority { ca, metadata } => credentials.create_ca(*ca, key, metadata).await,
         Action::MintKubeconfig {
             endpoint,
             metadata,
@@ -353,7 +352,7 @@ fn needs_key(action: &Action) -> bool {
     matches!(
         action,
         Action::MintAuthority {
-            authority: CaKind::ServiceAccount,
+            ca: CaKind::ServiceAccount,
             ..
         } | Action::Credentials(CredentialsAction::RotateKeys(_))
     )
@@ -362,7 +361,7 @@ fn needs_key(action: &Action) -> bool {
 /// Returns the names under which the planner looks up a conflict: the object's and its machine's.
 fn conflict_names(action: &Action, cluster: &str) -> Vec<String> {
     match action {
-        Action::MintAuthority { authority: ca, .. } => vec![ca.secret(cluster)],
+        Action::MintAuthority { ca, .. } => vec![ca.secret(cluster)],
         Action::IssueCsiKubeconfig(..) => vec![names::csi_controller(cluster)],
         Action::IssueAutoscalerKubeconfig(..) => vec![names::autoscaler(cluster)],
         Action::MintKubeconfig { .. } => vec![names::secrets::kubeconfig(cluster)],

@@ -28,7 +28,7 @@ fn convert_route(live: &TlsRoute) -> Route {
         .find(|c| c.status == "False" && ["Accepted", "ResolvedRefs"].contains(&&*c.type_));
     let mut route = Route::default();
     route.meta = convert::meta(live);
-    route.render = live.annotations().get(RENDER).cloned();
+    route.manifest_digest = live.annotations().get(RENDER).cloned();
     route.is_accepted = conditions().any(|c| c.type_ == "Accepted" && c.status == "True");
     route.refusal = refusal.map(|c| format!("{} {}", c.reason, c.message).trim().to_owned());
     route

@@ -35,7 +35,7 @@ pub(super) struct GuestClients<'a> {
 impl<'a> GuestClients<'a> {
     pub const fn api(self, target: &'a ClientKey) -> GuestApi<'a> {
         GuestApi {
-            way: Connection::Door(self.cache, target),
+            connection: Connection::Cached(self.cache, target),
             calls: self.calls,
         }
     }
@@ -72,7 +72,7 @@ impl GuestWriter<'_> {
         let target = required_api_key(run)?;
         let client = guests.cache.uncached(&target, CALL_TIMEOUT).await?;
         let api = GuestApi {
-            way: Connection::Client(patient::client(client, Some(started + ACTION_TIMEOUT))),
+            connection: Connection::Client(patient::client(client, Some(started + ACTION_TIMEOUT))),
             calls: &Writer::new(managers::GUEST, CALL_TIMEOUT),
         };
         let write = async {

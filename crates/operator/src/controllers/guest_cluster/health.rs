@@ -83,7 +83,7 @@ impl Reports {
                 .map(|name| NotReadyNode::new(stores, run.observed, key, name))
                 .collect(),
             stopped: stopped(run.observed),
-            paused: (run.observed.instances.iter())
+            paused: (run.observed.vmis.iter())
                 .filter_map(|(name, vmi)| {
                     Some((
                         name.clone(),
@@ -169,7 +169,7 @@ fn api_up(observed: &Observed, status: &GuestClusterStatus) -> Option<bool> {
     match observed.guest {
         Probe::Known(_) => Some(!has_alarm && !observed.is_endpoint_down()),
         Probe::Unreachable(_) => Some(false),
-        Probe::NotAsked => observed.serving.is_empty().then_some(false),
+        Probe::NotProbed => observed.serving.is_empty().then_some(false),
     }
 }
 

@@ -58,7 +58,7 @@ fn latest(
     let policy = observed.network_policies.get(&name);
     if !policy.is_some_and(NetworkPolicy::restricts_ingress) {
         *state = State::default();
-        return Probe::NotAsked;
+        return Probe::NotProbed;
     }
     let age = monotonic().saturating_duration_since(*state.seen.get_or_insert_with(monotonic));
     let answer = lock(&state.answer).clone();
@@ -94,7 +94,7 @@ fn target(observed: &Observed) -> Option<IpAddr> {
     let nodes = &observed.guest.known()?.nodes;
     backends(observed).iter().find_map(|backend| {
         let name = &backend.machine;
-        let vmi = observed.instances.get(name)?;
+        let vmi = observed.vmis.get(name)?;
         let is_up = nodes.get(name)?.ready && !observed.unreachable.contains(name);
         vmi.address.as_ref().filter(|_| is_up)?.parse().ok()
     })

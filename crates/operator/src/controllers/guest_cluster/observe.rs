@@ -38,7 +38,7 @@ impl Controller {
         let (site, bakes) = (&self.settings.node_images, &self.states.bakes);
         observed.node_images = node_images::for_guest(&self.stores, site, bakes, scope.cluster);
         observed.fleet = self.analyzer.view(scope.key);
-        observed.taken = state.name_conflicts(monotonic());
+        observed.name_conflicts = state.name_conflicts(monotonic());
         observed.rejections = state.failed_writes.rejections(monotonic());
         let next = scope.desired.after_restore();
         observed.user_data_errors = node_files::check_user_data(api, next, state).await;

@@ -42,9 +42,9 @@ pub struct ClusterState {
     /// Background etcd maintenance.
     pub etcd_tasks: EtcdTasks,
     /// Name conflicts: the other owner, and the time of detection.
-    pub taken: BTreeMap<String, (String, Instant)>,
+    pub name_conflicts: BTreeMap<String, (String, Instant)>,
     /// The resourceVersion and validation error of each CA Secret.
-    pub authorities: BTreeMap<String, (String, Option<String>)>,
+    pub cas: BTreeMap<String, (String, Option<String>)>,
     /// The expiry of each CA, by Secret.
     pub ca_expiries: BTreeMap<String, k8s_openapi::jiff::Timestamp>,
     /// How far the guest's Secrets have been rewritten: for which keys and restore, and the next page.
@@ -150,7 +150,7 @@ pub type ConsoleReads = BTreeMap<String, tokio::task::JoinHandle<Option<Vec<Stri
 #[derive(Debug)]
 pub struct Console {
     /// UID of the VMI.
-    pub instance: String,
+    pub vmi: String,
     /// When the VMI was first seen running.
     pub running_since: Instant,
     /// Time of the last read.
@@ -181,9 +181,9 @@ impl ClusterState {
 
     /// Returns the other owner for each unexpired name conflict.
     pub fn name_conflicts(&mut self, now: Instant) -> BTreeMap<String, String> {
-        self.taken
+        self.name_conflicts
             .retain(|_, (_, since)| now.saturating_duration_since(*since) < NAME_CONFLICT_TTL);
-        self.taken
+        self.name_conflicts
             .iter()
             .map(|(name, (owner, _))| (name.clone(), owner.clone()))
             .collect()

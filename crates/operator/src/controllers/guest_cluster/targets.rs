@@ -26,7 +26,7 @@ pub(super) fn backends(observed: &Observed) -> Vec<Backend> {
         observed.vms.get(name).filter(|vm| vm.ready)?;
         Some(Backend {
             machine: name.clone(),
-            host: observed.instances.get(name)?.host.clone()?,
+            host: observed.vmis.get(name)?.host.clone()?,
             address: SocketAddr::new(address.parse().ok()?, API_SERVER_PORT),
         })
     };
@@ -106,7 +106,7 @@ pub(super) fn for_metrics(scope: &Scope<'_>, observed: &Observed) -> Option<Targ
     (scope.is_initialised() && !members.is_empty()).then(|| Targets {
         members: members
             .into_iter()
-            .map(|(name, member)| (name, member.door))
+            .map(|(name, member)| (name, member.key))
             .collect(),
         api: api_client_key(scope, observed),
         nodes: nodes.map(|(name, _)| name.clone()).collect(),

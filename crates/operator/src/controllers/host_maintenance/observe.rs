@@ -37,7 +37,7 @@ pub(super) fn observe(
         before: older_maintenance(stores, object),
         machines: host_machines(stores, capi, object, host),
         foreign: count_unmanaged_vms(stores, capi, host),
-        foresight: analysis,
+        feasibility: analysis,
     }
 }
 
@@ -119,14 +119,14 @@ fn guest_cluster_machine(stores: &Stores, guest: &NamespacedName, name: &str) ->
             "its VM is unmanaged: remove the annotation {}",
             labels::UNMANAGED
         );
-        Some(EvictionStatus::Stays(message))
+        Some(EvictionStatus::Blocked(message))
     } else {
         reported.map(|status| eviction_status(status, name))
     };
     MachineView {
         role: role.cloned().unwrap_or_default(),
-        word: eviction.unwrap_or_default(),
-        instance: stores.instances.get(&key),
+        eviction: eviction.unwrap_or_default(),
+        vmi: stores.vmis.get(&key),
         vm,
     }
 }
@@ -137,7 +137,7 @@ fn host_machine(
     view: MachineView,
     launcher: bool,
 ) -> HostedMachine {
-    let vmi = view.instance;
+    let vmi = view.vmi;
     let status = vmi.as_ref().and_then(|i| i.status.clone());
     let status = status.unwrap_or_default();
     let unscheduled = status.conditions.iter();
@@ -153,7 +153,7 @@ fn host_machine(
         stopping: vmi.is_some_and(|i| i.metadata.deletion_timestamp.is_some()),
         unschedulable: unscheduled.find_map(|c| c.message.clone()),
         host: status.node_name,
-        word: view.word,
+        eviction: view.eviction,
     }
 }
 

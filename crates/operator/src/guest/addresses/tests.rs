@@ -18,14 +18,14 @@ fn dials_adopted_member_at_pod_ip() {
     observed
         .secrets
         .insert("a-etcd".to_owned(), Secret::default());
-    observed.instances = [
+    observed.vmis = [
         ("a-cp-x7k2p".to_owned(), vmi(true)),
         ("a-cp-1".to_owned(), vmi(false)),
     ]
     .into();
     let target = |observed: &Observed, name: &str| {
         let targets = etcd_endpoints(&NamespacedName::new("n", "a"), observed);
-        let target = targets.get(name).map(|member| member.door.clone());
+        let target = targets.get(name).map(|member| member.key.clone());
         target.map(|target| (target.url, target.server_name))
     };
     let url = || "https://10.0.0.1:2379".to_owned();
@@ -74,7 +74,7 @@ fn dials_member_at_routed_service_ip() {
         ("a-api".to_owned(), service(Meta::default(), "10.98.0.3")),
     ]
     .into();
-    observed.instances = [
+    observed.vmis = [
         ("a-cp-1".to_owned(), running()),
         ("a-cp-3".to_owned(), running()),
         ("a-api".to_owned(), running()),
@@ -87,5 +87,5 @@ fn dials_member_at_routed_service_ip() {
     .into();
     let targets = etcd_endpoints(&NamespacedName::new("n", "a"), &observed);
     assert_eq!(targets.keys().collect::<Vec<_>>(), ["a-cp-1"]);
-    assert_eq!(targets["a-cp-1"].door.url, "https://10.98.0.1:2379");
+    assert_eq!(targets["a-cp-1"].key.url, "https://10.98.0.1:2379");
 }

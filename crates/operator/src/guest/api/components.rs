@@ -223,7 +223,7 @@ mod tests {
             async move { Ok::<_, Infallible>(Response::new(Body::from(body.into_bytes()))) }
         });
         let api = GuestApi {
-            way: Connection::Client(Client::new(service, "default")),
+            connection: Connection::Client(Client::new(service, "default")),
             calls: &Writer::new("test", Duration::from_secs(60)),
         };
         let mut guest = Guest::default();

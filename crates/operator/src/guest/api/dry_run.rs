@@ -66,7 +66,7 @@ async fn attempt(client: &Client, write: &Write) -> Option<String> {
         request = request.header("Impersonate-Group", *group);
     }
     let request = request.body(body.to_string().into_bytes()).ok()?;
-    let deadline = write.patience.map(Duration::from_secs);
+    let deadline = write.timeout.map(Duration::from_secs);
     let client = patient::client(client.clone(), deadline.map(|wait| monotonic() + wait));
     match client.request_text(request).await {
         // The object has changed or gone since it was read, or the API server is overloaded.

@@ -97,7 +97,7 @@ mod tests {
     async fn unbinds_groups_only_in_own_bindings() {
         let server = Server::start(&tools(), &std::env::temp_dir()).await;
         let guest = GuestApi {
-            way: Connection::Client(server.admin()),
+            connection: Connection::Client(server.admin()),
             calls: &Writer::new("test", Duration::from_secs(60)),
         };
         let subjects = ["dev", "ops"].map(|name| json!({ "kind": "Group", "name": name }));

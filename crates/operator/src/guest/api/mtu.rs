@@ -12,7 +12,7 @@ use super::components::{MAX_MESSAGE_CHARS, MAX_PODS, SYSTEM};
 use crate::error::Error;
 
 impl GuestApi<'_> {
-    /// Returns [`Probe::NotAsked`] while the check is starting.
+    /// Returns [`Probe::NotProbed`] while the check is starting.
     pub(crate) async fn probe_mtu(&self, observed: &Observed) -> Probe<Measurement> {
         self.read_mtu(observed)
             .await
@@ -41,7 +41,7 @@ impl GuestApi<'_> {
             .max_by_key(|pod| pod.creation_timestamp())
             .map(ResourceExt::name_any)
         else {
-            return Ok(Probe::NotAsked);
+            return Ok(Probe::NotProbed);
         };
         let params = LogParams {
             tail_lines: Some(1),
@@ -52,7 +52,7 @@ impl GuestApi<'_> {
             .with_timeout(format!("read the log of {name}"), api.logs(&name, &params))
             .await
             .map_err(Error::Guest)?;
-        Ok(Measurement::parse(&line, observed).map_or(Probe::NotAsked, Probe::Known))
+        Ok(Measurement::parse(&line, observed).map_or(Probe::NotProbed, Probe::Known))
     }
 }
 

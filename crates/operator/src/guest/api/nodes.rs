@@ -112,7 +112,10 @@ mod tests {
 
     fn guest<'a>(client: &Client, calls: &'a Writer) -> GuestApi<'a> {
         let way = Connection::Client(client.clone());
-        GuestApi { way, calls }
+        GuestApi {
+            connection: way,
+            calls,
+        }
     }
 
     fn calls() -> Writer {

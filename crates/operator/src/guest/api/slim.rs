@@ -116,7 +116,7 @@ pub(super) fn guest_node(node: SlimNode) -> GuestNode {
         unschedulable: node.spec.unschedulable,
         provider_id: node.spec.provider_id,
         uid: node.metadata.uid.unwrap_or_default(),
-        trouble: ready_condition.filter(|_| !ready).map(not_ready_message),
+        problem: ready_condition.filter(|_| !ready).map(not_ready_message),
         last_heartbeat: ready_condition.and_then(|c| c.last_heartbeat.as_ref()?.parse().ok()),
         ready,
         kubelet_version: node.status.node_info.kubelet_version,
@@ -249,7 +249,7 @@ mod tests {
             GuestNode {
                 uid: "u".to_owned(),
                 ready: true,
-                trouble: None,
+                problem: None,
                 kubelet_version: "v1.36.3".to_owned(),
                 ephemeral_storage: Some("8Gi".parse().unwrap()),
                 labels: [("l".to_owned(), "v".to_owned())].into(),
@@ -271,7 +271,7 @@ mod tests {
                 "type": "Ready", "status": status, "reason": "KubeletNotReady", "message": message,
             });
             let node = json!({ "metadata": {}, "status": { "conditions": [ready] } });
-            guest_node(serde_json::from_value(node).unwrap()).trouble
+            guest_node(serde_json::from_value(node).unwrap()).problem
         };
         let plugin = "cni plugin not initialized";
         assert_eq!(message_for("False", plugin).as_deref(), Some(plugin));

@@ -64,15 +64,15 @@ impl Cluster {
                 .kill_on_drop(true)
                 .spawn();
             processes.push(process.unwrap());
-            let door = ClientKey {
+            let key = ClientKey {
                 cluster: NamespacedName::new("n", "a"),
-                authority: CaKind::Etcd,
+                ca: CaKind::Etcd,
                 secret_version: String::new(),
                 url,
                 server_name: None,
             };
-            let patience = HANG_TIMEOUT;
-            members.insert(name, MemberEndpoint { door, patience });
+            let timeout = HANG_TIMEOUT;
+            members.insert(name, MemberEndpoint { key, timeout });
         }
         let cluster = Self {
             dir,
@@ -93,7 +93,7 @@ impl Cluster {
     }
 
     async fn until(&self, done: impl Fn(&Etcd) -> bool) -> Etcd {
-        let mut last = Probe::NotAsked;
+        let mut last = Probe::NotProbed;
         let poll = async {
             while !last.known().is_some_and(&done) {
                 tokio::time::sleep(Duration::from_millis(100)).await;
@@ -235,18 +235,18 @@ async fn peers_distinguish_dead_from_unreachable_member() {
 #[ignore = "needs tools"]
 async fn slow_read_of_the_ca_does_not_make_members_unreachable() {
     let mut cluster = Cluster::start(1).await;
-    let patience = Duration::from_secs(5);
+    let timeout = Duration::from_secs(5);
     let infra = cluster.infra.clone();
     let slow = tower::service_fn(move |request: Request<Body>| {
         let infra = infra.clone();
         async move {
-            tokio::time::sleep(patience + Duration::from_millis(100)).await;
+            tokio::time::sleep(timeout + Duration::from_millis(100)).await;
             infra.send(request).await
         }
     });
     let secrets = SecretReader::new(Client::new(slow, "n"), cluster.calls.clone());
     cluster.clients = ClientCache::new(secrets);
-    cluster.members.get_mut("m0").unwrap().patience = patience;
+    cluster.members.get_mut("m0").unwrap().timeout = timeout;
     let (etcd, _) = cluster.client().observe().await;
     let member = &etcd.known().unwrap().members[0];
     assert!(member.healthy && member.version.as_ref().unwrap().starts_with("3."));

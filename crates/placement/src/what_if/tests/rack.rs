@@ -151,9 +151,9 @@ pub(super) fn describe(what_if: &WhatIf<'_>, outcome: &Outcome<'_>) -> String {
             return format!("fits: {}", moves.collect::<Vec<_>>().join(", "));
         }
         Outcome::Short(short) => short,
-        Outcome::NotKnown(_) => return "not known".to_owned(),
+        Outcome::Inconclusive(_) => return "not known".to_owned(),
     };
-    let unplaced = short.homeless.iter().map(|machine| {
+    let unplaced = short.unplaced.iter().map(|machine| {
         let reason = reasons(&what_if.explain(short, machine));
         format!("{machine}: {reason}")
     });

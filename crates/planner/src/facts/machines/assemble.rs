@@ -73,7 +73,7 @@ fn runs_since((vmi, host): (&Vmi, &Host)) -> Option<Timestamp> {
     let returned = host
         .ready_since
         .and_then(|at| Timestamp::from_second(at).ok());
-    returned.max(vmi.placed.filter(|_| vmi.phase == "Running"))
+    returned.max(vmi.scheduled_at.filter(|_| vmi.phase == "Running"))
 }
 
 struct Assembler<'w, 'a> {
@@ -94,7 +94,7 @@ impl<'a> Assembler<'_, 'a> {
         let exists = self.guest_exists(previous.map(|machine| machine.phase.as_str()));
         let guest = observed.guest.known().filter(|_| exists);
         let etcd = observed.etcd.known().filter(|_| exists);
-        let vmi = observed.instances.get(name);
+        let vmi = observed.vmis.get(name);
         let host = vmi.and_then(|vmi| vmi.host.as_ref());
         let mut hosts = observed.infra.hosts.iter();
         let live_host = host.and_then(|host| hosts.find(|h| h.name == *host && h.ready));
@@ -118,13 +118,14 @@ impl<'a> Assembler<'_, 'a> {
             root_disk: observed.disks.get(&names::root_disk(name)),
             disks: self.disks(name),
             vm: observed.vms.get(name),
-            instance: vmi,
+            vmi,
             node: guest.and_then(|guest| guest.nodes.get(name)),
             member: etcd
                 .and_then(|etcd| etcd.members.iter().find(|m| is_member_of(m, name, service))),
             previous,
             console: observed.consoles.get(name).map_or(&[], Vec::as_slice),
-            asked: !self.initialised || (guest.is_some() && (etcd.is_some() || !control_plane)),
+            is_membership_known: !self.initialised
+                || (guest.is_some() && (etcd.is_some() || !control_plane)),
             boot_age: SignedDuration::ZERO,
             kubeadm_timeout: self.desired.kubeadm_timeout,
             host_is_dead: host.is_some() && live_host.is_none(),
@@ -158,7 +159,7 @@ impl<'a> Assembler<'_, 'a> {
     fn judge(&self, view: &mut MachineView<'_>) {
         let observed = self.observed;
         // Workers outlive the control plane during a restore, and their state is unknown.
-        view.asked &=
+        view.is_membership_known &=
             self.initialised || self.previous.restore.is_none() || !view.is_bootstrapped();
         view.boot_age = self.boot_age(view);
         view.waits_to_start = view.can_still_start(observed);
@@ -180,7 +181,7 @@ impl<'a> Assembler<'_, 'a> {
     }
 
     fn boot_age(&self, machine: &MachineView<'_>) -> SignedDuration {
-        let Some((vmi, placed)) = machine.instance.and_then(|vmi| Some((vmi, vmi.placed?))) else {
+        let Some((vmi, placed)) = machine.vmi.and_then(|vmi| Some((vmi, vmi.scheduled_at?))) else {
             return SignedDuration::ZERO;
         };
         let can_wait = vmi.phase == "Running" && !machine.host_is_dead;
@@ -194,7 +195,7 @@ impl<'a> Assembler<'_, 'a> {
 
     /// Returns whether the machine's volumes pin it to a full host while another host has capacity.
     fn is_stranded(&self, machine: &MachineView<'_>) -> bool {
-        let pending = machine.instance.filter(|vmi| vmi.unschedulable.is_some());
+        let pending = machine.vmi.filter(|vmi| vmi.unschedulable.is_some());
         let since = pending.and_then(|vmi| vmi.meta.created);
         let is_pinned = |(name, disk): &(&str, &Disk)| {
             let volume = self
@@ -202,7 +203,7 @@ impl<'a> Assembler<'_, 'a> {
                 .volumes
                 .as_ref()
                 .and_then(|volumes| volumes.get(*name));
-            disk.is_populated() && volume.is_some_and(|volume| volume.reach.is_some())
+            disk.is_populated() && volume.is_some_and(|volume| volume.affinity.is_some())
         };
         since.is_some_and(|since| self.now.duration_since(since) > UNSCHEDULABLE_TIMEOUT)
             && !has_run(machine)
@@ -270,7 +271,7 @@ impl<'a> Assembler<'_, 'a> {
             let assigned = user_data.and_then(|secret| secret.failure_domain.as_deref());
             let host = self
                 .observed
-                .instances
+                .vmis
                 .get(*other)
                 .and_then(|vmi| vmi.host.as_deref());
             Some((spread::of_machine(desired, hosts, assigned, host)?, false))

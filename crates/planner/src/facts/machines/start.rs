@@ -42,7 +42,7 @@ impl MachineView<'_> {
 
     /// Returns whether a joined machine does not run, but could with its disks.
     pub(super) fn can_still_start(&self, observed: &Observed) -> bool {
-        let is_running = self.instance.is_some_and(|vmi| vmi.phase == "Running");
+        let is_running = self.vmi.is_some_and(|vmi| vmi.phase == "Running");
         let has_failed = self.host_is_dead || self.has_lost_disk() || self.is_crash_looping();
         if is_running || has_failed || self.vm.is_none() || self.adopted || !self.joined_before() {
             return false;
@@ -75,7 +75,7 @@ impl MachineView<'_> {
 
     /// Returns why a quota, a policy or the scheduler refuses the machine's VMI or Pod.
     pub(crate) fn lack_of_room(&self) -> Option<&str> {
-        match self.instance {
+        match self.vmi {
             Some(vmi) => vmi.unschedulable.as_deref().or(self.pod_rejection()),
             None => self.vm?.failure.as_deref(),
         }
@@ -84,7 +84,7 @@ impl MachineView<'_> {
     /// Also covers a Pod that has a host, such as one whose volume cannot be mounted.
     pub(crate) fn start_problem(&self) -> Option<&str> {
         self.lack_of_room().or_else(|| {
-            self.instance
+            self.vmi
                 .filter(|vmi| vmi.phase != "Running")?
                 .warning
                 .as_deref()
@@ -97,7 +97,7 @@ impl MachineView<'_> {
         let placed = self
             .live_vmi()
             .filter(|vmi| vmi.phase == "Running")
-            .and_then(|vmi| vmi.placed);
+            .and_then(|vmi| vmi.scheduled_at);
         let may_run = placed.is_some_and(|at| now.duration_since(at) < POST_COMMANDS_PERIOD)
             && self.joined_before()
             && !(self.adopted || self.has_restarted())

@@ -17,7 +17,7 @@ impl MachineView<'_> {
             .node
             .filter(|node| node.ready)
             .and_then(|node| node.last_heartbeat);
-        let placed = self.instance.and_then(|vmi| vmi.placed);
+        let placed = self.vmi.and_then(|vmi| vmi.scheduled_at);
         self.role == Role::Worker
             && self.boot_age < STALE_STATUS_TIMEOUT
             && reported
@@ -26,10 +26,10 @@ impl MachineView<'_> {
     }
 
     /// Returns the UID of its latest VMI, unless that is its first.
-    pub(crate) fn later_instance(&self) -> Option<&String> {
+    pub(crate) fn later_vmi(&self) -> Option<&String> {
         let previous = self.previous?;
         let first = previous.boot_instance.as_ref()?;
-        let current = self.instance.map(|vmi| &vmi.meta.uid);
+        let current = self.vmi.map(|vmi| &vmi.meta.uid);
         current
             .or(previous.instance.as_ref())
             .filter(|uid| *uid != first)
@@ -38,7 +38,7 @@ impl MachineView<'_> {
     /// Returns whether it is ready, and is neither shutting down nor on a dead host.
     pub(crate) fn is_up(&self) -> bool {
         self.vm.is_some_and(|vm| !vm.meta.deleting)
-            && self.instance.is_none_or(|vmi| !vmi.meta.deleting)
+            && self.vmi.is_none_or(|vmi| !vmi.meta.deleting)
             && !self.host_is_dead
             && self.phase() == Phase::Ready
     }

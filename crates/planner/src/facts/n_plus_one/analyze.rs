@@ -38,7 +38,7 @@ pub fn analyze(fleet: &Fleet, hosts: &[Host], usage: &Usage) -> Analysis {
     };
     for (host, outcome) in what_if.each_host() {
         let (feasibility, losses) = evaluator.evaluate(outcome);
-        if feasibility == Feasibility::NotKnown {
+        if feasibility == Feasibility::Inconclusive {
             mark_inconclusive(fleet, host, &mut analysis.guests);
         }
         for (guest, loss) in losses {
@@ -48,7 +48,7 @@ pub fn analyze(fleet: &Fleet, hosts: &[Host], usage: &Usage) -> Analysis {
         analysis.hosts.insert(host.to_owned(), feasibility);
     }
     let keys = fleet
-        .zones_asked_by
+        .zones_required_by
         .iter()
         .map(|guest| zone_key(fleet, guest));
     for key in keys.collect::<BTreeSet<_>>() {
@@ -69,7 +69,7 @@ fn analyze_zones(fleet: &Fleet, key: &str, evaluator: &mut Evaluator<'_>, analys
     // Guests without machines get no result.
     let requesting = analysis.guests.iter_mut();
     let requesting = requesting.filter(|(guest, _)| {
-        fleet.zones_asked_by.contains(*guest) && zone_key(fleet, guest) == key
+        fleet.zones_required_by.contains(*guest) && zone_key(fleet, guest) == key
     });
     let mut results: BTreeMap<&String, &mut Zones> = requesting
         .map(|(guest, result)| (guest, result.zones.get_or_insert_default()))
@@ -79,8 +79,8 @@ fn analyze_zones(fleet: &Fleet, key: &str, evaluator: &mut Evaluator<'_>, analys
         let (feasibility, mut losses) = evaluator.evaluate(outcome);
         for (guest, zones) in &mut results {
             zones.count += 1;
-            if feasibility == Feasibility::NotKnown {
-                zones.not_known.push(zone.to_owned());
+            if feasibility == Feasibility::Inconclusive {
+                zones.inconclusive.push(zone.to_owned());
             }
             if let Some(loss) = losses.remove(*guest) {
                 zones.losses.insert(zone.to_owned(), loss);
@@ -107,18 +107,18 @@ fn tenant_cap_violations(fleet: &Fleet) -> BTreeMap<String, GuestAnalysis> {
         for host in &machine.hosts {
             let carried = carried[&(&*machine.tenant, &**host)];
             let is_listed = result
-                .crowds
+                .cap_violations
                 .iter()
                 .any(|violation| violation.host == *host);
             if carried > cap && !is_listed {
-                result.crowds.push(TenantCapViolation {
+                result.cap_violations.push(TenantCapViolation {
                     host: host.clone(),
                     carried,
                     cap,
                 });
             }
         }
-        result.crowds.sort_by(|a, b| a.host.cmp(&b.host));
+        result.cap_violations.sort_by(|a, b| a.host.cmp(&b.host));
     }
     guests
 }
@@ -127,9 +127,12 @@ fn tenant_cap_violations(fleet: &Fleet) -> BTreeMap<String, GuestAnalysis> {
 fn mark_inconclusive(fleet: &Fleet, host: &str, guests: &mut BTreeMap<String, GuestAnalysis>) {
     let is_affected = |m: &&FleetMachine| m.hosts.is_empty() || m.hosts.iter().any(|h| h == host);
     for machine in fleet.machines.iter().filter(is_affected) {
-        let not_known = &mut guests.entry(machine.guest.clone()).or_default().not_known;
-        if not_known.last().is_none_or(|last| last != host) {
-            not_known.push(host.to_owned());
+        let inconclusive = &mut guests
+            .entry(machine.guest.clone())
+            .or_default()
+            .inconclusive;
+        if inconclusive.last().is_none_or(|last| last != host) {
+            inconclusive.push(host.to_owned());
         }
     }
 }
@@ -154,7 +157,7 @@ impl Evaluator<'_> {
     fn evaluate(&mut self, outcome: Outcome<'_>) -> (Feasibility, BTreeMap<String, Loss>) {
         let shortfall = match outcome {
             Outcome::Fits { .. } => return (Feasibility::Fits, BTreeMap::new()),
-            Outcome::NotKnown(_) => return (Feasibility::NotKnown, BTreeMap::new()),
+            Outcome::Inconclusive(_) => return (Feasibility::Inconclusive, BTreeMap::new()),
             Outcome::Short(shortfall) => shortfall,
         };
         let remedy = (self.remedies_left > 0).then(|| self.what_if.recommend(&shortfall));
@@ -163,11 +166,11 @@ impl Evaluator<'_> {
             |remedy: &Recommendation<'_>| !remedy.hosts.is_empty() || !remedy.capped.is_empty();
         let remedy = remedy.filter(is_useful);
         let losses = losses(self.what_if, &shortfall, remedy.as_ref(), &self.guest_of);
-        let first = shortfall.homeless.first().copied().unwrap_or_default();
+        let first = shortfall.unplaced.first().copied().unwrap_or_default();
         let feasibility = Feasibility::Short {
             why: explain(self.what_if, &shortfall, first),
-            homeless: shortfall.homeless.iter().map(|m| (*m).to_owned()).collect(),
-            cure: remedy.map(describe),
+            unplaced: shortfall.unplaced.iter().map(|m| (*m).to_owned()).collect(),
+            recommendation: remedy.map(describe),
         };
         (feasibility, losses)
     }
@@ -195,14 +198,14 @@ fn losses(
     guest_of: &BTreeMap<&str, &str>,
 ) -> BTreeMap<String, Loss> {
     let mut losses = BTreeMap::<String, Loss>::new();
-    for machine in &shortfall.homeless {
+    for machine in &shortfall.unplaced {
         let guest = guest_of.get(machine).copied().unwrap_or_default();
         let loss = losses.entry(guest.to_owned()).or_insert_with(|| Loss {
-            homeless: Vec::new(),
+            unplaced: Vec::new(),
             why: explain(what_if, shortfall, machine),
-            cure: remedy.and_then(|remedy| own_remedy(remedy, machine)),
+            recommendation: remedy.and_then(|remedy| own_remedy(remedy, machine)),
         });
-        loss.homeless.push((*machine).to_owned());
+        loss.unplaced.push((*machine).to_owned());
     }
     losses
 }

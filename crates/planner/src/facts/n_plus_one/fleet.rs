@@ -19,15 +19,15 @@ pub fn add_guest(
     fleet: &mut Fleet,
     desired: &Desired,
     status: &GuestClusterStatus,
-    holdings: &[Allocation],
+    allocations: &[Allocation],
 ) {
     fleet
         .machines
-        .extend(recorded_machines(desired, status, holdings));
+        .extend(recorded_machines(desired, status, allocations));
     let checks_zones = desired.capacity_policy != CapacityPolicy::Ignore
         && desired.capacity_scope == CapacityScope::Zone;
     fleet
-        .zones_asked_by
+        .zones_required_by
         .extend(checks_zones.then(|| guest_name(desired)));
     let key = || (guest_name(desired), spread::zone_key(desired).to_owned());
     fleet.zone_keys.extend(checks_zones.then(key));
@@ -42,16 +42,16 @@ pub fn add_guest(
 pub fn machines(
     desired: &Desired,
     status: &GuestClusterStatus,
-    holdings: &[Allocation],
+    allocations: &[Allocation],
 ) -> Vec<FleetMachine> {
-    let machines = recorded_machines(desired, status, holdings);
+    let machines = recorded_machines(desired, status, allocations);
     machines.into_iter().map(with_own_requirements).collect()
 }
 
 fn recorded_machines(
     desired: &Desired,
     status: &GuestClusterStatus,
-    holdings: &[Allocation],
+    allocations: &[Allocation],
 ) -> Vec<FleetMachine> {
     let control_plane = (names::CONTROL_PLANE_POOL, &status.control_plane.machines);
     let workers = status
@@ -70,7 +70,7 @@ fn recorded_machines(
             .filter(|entry| !excluded.contains(&&*entry.phase))
         {
             let own = || {
-                holdings
+                allocations
                     .iter()
                     .filter(|holding| holding.machine == entry.name)
             };

@@ -115,6 +115,6 @@ fn exhausted(context: &Context<'_>, pool: &Pool, attachment: &str, range: Addres
             range.size(),
             labels::ADDRESS_RANGE
         ),
-        needs_person: !context.machines.values().any(will_free_address),
+        needs_intervention: !context.machines.values().any(will_free_address),
     }
 }

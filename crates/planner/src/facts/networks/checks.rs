@@ -63,7 +63,7 @@ pub(super) fn usable_range(
     let name = network.qualified_attachment(namespace);
     let fail = |cause: &str| unavailable(format!("NetworkAttachmentDefinition {name} {cause}"));
     let wait = |cause: &str| Blocker {
-        needs_person: false,
+        needs_intervention: false,
         ..fail(cause)
     };
     let attachment = match context.observed.networks.attachments.get(&name) {
@@ -75,7 +75,7 @@ pub(super) fn usable_range(
             )));
         }
         Some(Probe::Unreachable(error)) => return Err(wait(&format!("cannot be read: {error}"))),
-        Some(Probe::NotAsked) | None => return Err(wait("has not been read yet")),
+        Some(Probe::NotProbed) | None => return Err(wait("has not been read yet")),
     };
     let config: Value = serde_json::from_str(&attachment.spec.config).unwrap_or_default();
     let plugin = config.pointer("/plugins/0").unwrap_or(&config);
@@ -153,12 +153,12 @@ fn check_routing(
 fn check_overlap(context: &Context<'_>, cidr: &str) -> Result<(), String> {
     let (desired, infra) = (context.desired, &context.observed.infra);
     let cidr = cidr.parse::<Cidr>().map_err(|error| error.to_string())?;
-    let mut used = [&desired.pod_range, &desired.service_range]
+    let mut used = [&desired.pod_cidr, &desired.service_cidr]
         .into_iter()
-        .chain(&infra.pod_ranges)
-        .chain(&infra.service_ranges)
-        .chain(&desired.settings.infra_pod_ranges)
-        .chain(&desired.settings.infra_service_ranges);
+        .chain(&infra.pod_cidrs)
+        .chain(&infra.service_cidrs)
+        .chain(&desired.settings.infra_pod_cidrs)
+        .chain(&desired.settings.infra_service_cidrs);
     match used.find(|other| other.overlaps(cidr)) {
         Some(other) => Err(format!(
             "{cidr} overlaps the Pod or Service CIDR {other}: use other addresses"

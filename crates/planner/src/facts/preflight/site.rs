@@ -61,7 +61,7 @@ pub(super) fn altered_machine(desired: &Desired, observed: &Observed) -> Option<
         let current = std::cell::LazyCell::new(|| manifests::template_hashes(desired, pool));
         let mut vms = observed.vms.iter().filter(|(_, vm)| !vm.meta.adopted && vm.meta.pool.as_ref() == Some(&pool.name));
         vms.find_map(|(name, vm)| {
-            let shortfall = observed.instances.get(name)?.guarantees.shortfall(pool)?;
+            let shortfall = observed.vmis.get(name)?.guarantees.shortfall(pool)?;
             current.contains(vm.template_hash.as_ref()?).then(|| PreflightIssue {
                 reason: Reason::MachineAltered,
                 message: format!(

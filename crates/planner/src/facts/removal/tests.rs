@@ -94,7 +94,7 @@ fn judge(grounds: Grounds, given: &[Given]) -> Result<(), &'static str> {
             }
             Running => {
                 vm(&mut observed).meta.deleting = false;
-                observed.instances.insert(NAME.to_owned(), Vmi::default());
+                observed.vmis.insert(NAME.to_owned(), Vmi::default());
             }
             Outdated => vm(&mut observed).template_hash = Some("old".to_owned()),
             RemovedPool => desired.pools.truncate(1),

@@ -26,7 +26,7 @@ pub(crate) fn ready(facts: &Facts<'_>) -> Verdict {
         );
     }
     let name = names::autoscaler(&desired.identity.name);
-    if let Some(owner) = facts.observed.taken.get(&name) {
+    if let Some(owner) = facts.observed.name_conflicts.get(&name) {
         return no(
             Reason::NameTaken,
             format!("The name {name} is taken by {owner}: delete or rename that object"),

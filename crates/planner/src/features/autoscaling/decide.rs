@@ -47,7 +47,7 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         plan.push(Action::RecordPoolSizes(records));
         return Flow::Stop;
     }
-    if context.initialised && !context.observed.taken.contains_key(&name) {
+    if context.initialised && !context.observed.name_conflicts.contains_key(&name) {
         if let Some((metadata, former)) =
             sidecar::due_kubeconfig(context, &name, secret_purpose::AUTOSCALER)
         {
@@ -93,7 +93,9 @@ fn sync(context: &Context<'_>, plan: &mut PlanBuilder, wanted: Vec<Object>) {
                 .requested
                 .get(&object.name)
                 .is_some_and(|size| object.body["spec"]["replicas"] != *size);
-        if is_out_of_range || live.is_none_or(|live| live.render.as_deref() != object.digest()) {
+        if is_out_of_range
+            || live.is_none_or(|live| live.manifest_digest.as_deref() != object.digest())
+        {
             plan.push(Action::Apply(object));
         }
     }

@@ -76,7 +76,7 @@ fn status(machine: &MachineView<'_>) -> Value {
     if machine.has_joined() || machine.joined_before() {
         return json!({ "nodeRef": { "kind": "Node", "name": machine.name } });
     }
-    let unschedulable = machine.instance.and_then(|vmi| vmi.unschedulable.as_ref());
+    let unschedulable = machine.vmi.and_then(|vmi| vmi.unschedulable.as_ref());
     if machine.phase() == Phase::Failed
         || unschedulable.is_some()
         || machine.pod_rejection().is_some()

@@ -90,7 +90,7 @@ fn room(
     let stuck = context
         .creation_blockers
         .get(&pool.name)
-        .filter(|blocker| blocker.needs_person);
+        .filter(|blocker| blocker.needs_intervention);
     let refusal = |extra: u32| {
         let n_plus_one = || Some(capacity::refusal(context, sizes, pool, extra)?.1);
         stuck

@@ -119,7 +119,7 @@ impl<'a> Chooser<'a> {
     /// Finds an image for a guest that has none that works. Only a new guest can wait for a fresh one.
     fn any(&self) -> Option<&'a NodeImageStatus> {
         let (spec, version) = (&self.desired.source.spec, &self.desired.version);
-        let has_failed = progress(self.observed, version).needs_person;
+        let has_failed = progress(self.observed, version).needs_intervention;
         let is_urgent =
             has_failed || self.previous.initialised || is_restoring(spec, self.previous);
         self.best(version, is_urgent).or_else(|| {

@@ -93,7 +93,7 @@ pub(crate) fn report_failed_upgrade(context: &Context<'_>, plan: &mut PlanBuilde
     if context.initialised
         && (is_open || context.desired.awaited_version().is_some())
         && context.machines.values().all(|m| m.phase() == Phase::Ready)
-        && let Some(blocker) = revision::lacks(context.images()).filter(|b| b.needs_person)
+        && let Some(blocker) = revision::lacks(context.images()).filter(|b| b.needs_intervention)
     {
         plan.block_once(blocker);
     }

@@ -49,7 +49,7 @@ fn admin_group(
 fn toggle_endpoint(desired: &Desired, observed: &Observed) -> Option<Action> {
     let name = names::endpoint_service(&desired.identity.name);
     let service = observed.services.get(&name)?;
-    let digest = service.render.as_deref()?;
+    let digest = service.manifest_digest.as_deref()?;
     let (selects, digest) = match digest.strip_prefix(ENDPOINT_CLOSED) {
         Some(digest) => (ENDPOINT_SERVING, digest.to_owned()),
         None => (ENDPOINT_CLOSED, format!("{ENDPOINT_CLOSED}{digest}")),

@@ -20,15 +20,15 @@ pub(crate) fn healthy(facts: &Facts<'_>) -> Verdict {
                 format!("etcd is unreachable: {error}"),
             );
         }
-        Probe::NotAsked if facts.desired.identity.deleting => {
+        Probe::NotProbed if facts.desired.identity.deleting => {
             let message = "etcd is not probed during deletion";
             return unknown(Reason::DeletingObjects, message);
         }
-        Probe::NotAsked if facts.status.initialised => {
+        Probe::NotProbed if facts.status.initialised => {
             let message = "Cannot probe etcd: no control-plane machine is running";
             return unknown(Reason::GuestUnreachable, message);
         }
-        Probe::NotAsked => {
+        Probe::NotProbed => {
             let message = "etcd has not been probed yet";
             return unknown(Reason::Pending, message);
         }

@@ -80,7 +80,7 @@ fn hibernated(facts: &Facts<'_>, previous: &[Condition], is_ready: bool) -> Verd
     }
     let (desired, is_stopped) = (facts.desired, has_stopped_vm(facts.observed));
     let is_off =
-        facts.observed.instances.is_empty() && facts.machines.values().any(MachineView::is_stopped);
+        facts.observed.vmis.is_empty() && facts.machines.values().any(MachineView::is_stopped);
     if is_off && (is_stopped && desired.paused || desired.hibernated) {
         return yes(Reason::Hibernated, how_to_resume(facts));
     }

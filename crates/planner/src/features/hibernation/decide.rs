@@ -49,7 +49,7 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
 fn stop(context: &Context<'_>, plan: &mut PlanBuilder, role: Role) -> bool {
     let machines = context.machines.values().filter(|m| m.role == role);
     let mut running = Vec::new();
-    for machine in machines.filter(|m| !m.is_stopped() || m.instance.is_some()) {
+    for machine in machines.filter(|m| !m.is_stopped() || m.vmi.is_some()) {
         if !machine.is_stopped() {
             set(plan, machine, Some(context.now));
         }

@@ -54,7 +54,7 @@ fn in_progress(context: &Context<'_>, has_stuck: bool) -> Vec<(Activity, String)
         || context
             .creation_blockers
             .values()
-            .any(|blocker| blocker.needs_person);
+            .any(|blocker| blocker.needs_intervention);
     for machine in context.machines.values() {
         if let Some(activity) = change(context, machine, is_blocked) {
             all.push((

@@ -42,12 +42,15 @@ fn deadline(
     // A kubelet renews its certificate before nine tenths of its lifetime have passed.
     let kubelet = after(created, life).max(after(stopped, life / 10));
     let probed = control_plane.certificates_expire.as_ref();
-    let own = probed.map_or_else(|| after(created, desired.certificate_life), |time| time.0);
+    let own = probed.map_or_else(
+        || after(created, desired.certificate_validity),
+        |time| time.0,
+    );
     let expiry = match machine.role {
         Role::ControlPlane => kubelet.min(own),
         Role::Worker => kubelet,
     };
-    let margin = RENEWAL_TIME.min(desired.certificate_life / 10);
+    let margin = RENEWAL_TIME.min(desired.certificate_validity / 10);
     after(expiry, -margin.min(life / 40))
 }
 
@@ -73,7 +76,7 @@ pub(crate) fn resume_by(
 /// Returns when the operator starts a guest that must run by `deadline`. The control plane's renewal
 /// then waits for no maintenance window.
 pub(super) fn start_time(desired: &Desired, deadline: Timestamp) -> Timestamp {
-    let early = START_EARLY.min(desired.certificate_life / 20);
+    let early = START_EARLY.min(desired.certificate_validity / 20);
     after(deadline, -early.min(kubelet_life(desired) / 40))
 }
 
@@ -95,7 +98,7 @@ pub(super) fn pending<'c, 'a>(context: &'c Context<'a>) -> Option<&'c MachineVie
             Phase::Ready => KUBELET_RENEWAL_TIME,
             _ => KUBELET_RENEWAL_TIMEOUT,
         };
-        let is_starting = match machine.instance.and_then(|vmi| vmi.meta.created) {
+        let is_starting = match machine.vmi.and_then(|vmi| vmi.meta.created) {
             Some(created) => now < after(created, time),
             None => machine.waits_to_start && machine.start_problem().is_none(),
         };

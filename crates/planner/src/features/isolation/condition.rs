@@ -5,7 +5,7 @@ use guestcluster_api::names;
 
 use crate::facts::verdict::{Facts, Verdict, no, unknown, yes};
 use crate::manifests::network_policy::coverage::{Coverage, coverage};
-use crate::manifests::network_policy::pod_ranges;
+use crate::manifests::network_policy::pod_cidrs;
 use crate::model::cidr::Cidr;
 use crate::model::isolation::Direction;
 use crate::model::observed::Probe;
@@ -16,7 +16,7 @@ pub(crate) fn isolated(facts: &Facts<'_>) -> Verdict {
     }
     let policy = names::network_policy(&facts.desired.identity.name);
     match &facts.observed.isolation.is_enforced {
-        Probe::NotAsked => unknown(
+        Probe::NotProbed => unknown(
             Reason::Pending,
             format!("Waiting for NetworkPolicy {policy} and a Ready control-plane machine"),
         ),
@@ -65,9 +65,8 @@ fn gap(facts: &Facts<'_>, direction: Direction) -> Option<Verdict> {
 }
 
 fn has_unknown_address(facts: &Facts<'_>) -> bool {
-    let pods = pod_ranges(facts.desired, facts.observed);
-    let instances = facts.observed.instances.values();
-    instances
-        .filter_map(|vmi| format!("{}/32", vmi.address.as_ref()?).parse::<Cidr>().ok())
+    let pods = pod_cidrs(facts.desired, facts.observed);
+    let vmis = facts.observed.vmis.values();
+    vmis.filter_map(|vmi| format!("{}/32", vmi.address.as_ref()?).parse::<Cidr>().ok())
         .any(|address| !pods.iter().any(|pods| pods.overlaps(address)))
 }

@@ -15,7 +15,7 @@ pub(crate) fn ready(facts: &Facts<'_>) -> Verdict {
     }
     match &facts.observed.guest_services {
         Probe::Known(_) => summary(facts),
-        Probe::NotAsked => unknown(Reason::Pending, "Waiting for the guest API"),
+        Probe::NotProbed => unknown(Reason::Pending, "Waiting for the guest API"),
         Probe::Unreachable(error) => unknown(
             Reason::GuestUnreachable,
             format!(

@@ -17,7 +17,7 @@ pub(crate) fn verified(facts: &Facts<'_>) -> Verdict {
     match &facts.observed.mtu {
         Probe::Known(result) => too_small(facts, result).unwrap_or_else(|| coverage(facts, result)),
         Probe::Unreachable(error) => unknown(Reason::MtuCheckFailed, error),
-        Probe::NotAsked => unknown(
+        Probe::NotProbed => unknown(
             Reason::Pending,
             format!("Waiting for a result from the guest's Deployment kube-system/{CHECK}"),
         ),

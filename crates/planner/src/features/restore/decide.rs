@@ -102,7 +102,7 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
 pub(crate) fn report_phase(context: &Context<'_>, plan: &mut PlanBuilder) {
     let is_reported = plan
         .inner
-        .holds
+        .blockers
         .iter()
         .any(|blocker| blocker.reason == Reason::Restoring);
     if let Some(status) = &context.previous.restore
@@ -231,7 +231,7 @@ impl Restore<'_> {
         // A worker that joined after the snapshot has no Node, and its Pod CIDR counts as free.
         let is_unknown = |m: &&MachineView<'_>| {
             m.role == Role::Worker
-                && m.asked
+                && m.is_membership_known
                 && m.is_bootstrapped()
                 && m.node.is_none()
                 && !m.is_unmanaged()
@@ -249,7 +249,7 @@ impl Restore<'_> {
             return self.record(status);
         }
         let is_ready = |m: &&MachineView<'_>| {
-            (m.asked && m.is_bootstrapped() && m.phase() == Phase::Ready)
+            (m.is_membership_known && m.is_bootstrapped() && m.phase() == Phase::Ready)
                 || waits_for_removal(context, m)
         };
         let (mut ready, mut desired) = (0, 0);

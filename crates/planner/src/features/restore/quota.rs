@@ -16,7 +16,7 @@ pub(crate) fn restore_shortfall(
     copies: &Requests,
 ) -> Option<String> {
     let (desired, mut infra) = (context.desired, context.observed.infra.clone());
-    for held in &context.observed.infra.holdings {
+    for held in &context.observed.infra.allocations {
         let machine = context.machines.get(&held.machine);
         let machine = machine.filter(|machine| replaced.contains(&machine.name));
         if let Some(pool) = machine.and_then(|machine| desired.pool(&machine.pool)) {

@@ -43,7 +43,7 @@ pub(crate) fn service_with_gate(desired: &Desired, name: &str) -> Object {
 }
 
 pub(crate) fn has_gate(service: &Service) -> bool {
-    service.render.as_deref() == Some(WITH_GATE)
+    service.manifest_digest.as_deref() == Some(WITH_GATE)
 }
 
 /// Renders the Pod and, for a surviving member, its PVC. That snapshot must outlive the Pod,

@@ -97,7 +97,7 @@ fn controller(facts: &Facts<'_>) -> Verdict {
         names::csi_controller(&facts.desired.identity.name),
         &facts.observed.csi,
     );
-    if let Some(owner) = facts.observed.taken.get(&name) {
+    if let Some(owner) = facts.observed.name_conflicts.get(&name) {
         return no(
             Reason::NameTaken,
             format!("The name {name} is taken by {owner}: delete or rename that object"),

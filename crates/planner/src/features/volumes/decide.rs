@@ -29,7 +29,7 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         }
         return Flow::Next;
     }
-    if !context.initialised || observed.taken.contains_key(&name) {
+    if !context.initialised || observed.name_conflicts.contains_key(&name) {
         return Flow::Next;
     }
     mark_retained(context, plan);

@@ -187,7 +187,7 @@ impl Step<'_> {
             return self.fail(image, "the builder stopped before it had finished");
         };
         // On host-local storage, only another import can bring the disk to a host that fits.
-        if self.is_late(vmi.and_then(|vmi| vmi.placed).or(vm.meta.created)) {
+        if self.is_late(vmi.and_then(|vmi| vmi.scheduled_at).or(vm.meta.created)) {
             return self.fail(
                 image,
                 &format!("timed out after {TIMEOUT:#} while {stage}. Check the builder's console"),
@@ -213,7 +213,7 @@ impl Step<'_> {
 
     fn stuck<'a>(&self, record: &Record, stage: &str, object: &Meta) -> Bake<'a> {
         let mut bake = report(record, stage, []);
-        bake.progress.needs_person |= self.is_past_grace(object);
+        bake.progress.needs_intervention |= self.is_past_grace(object);
         bake
     }
 

@@ -32,7 +32,7 @@ pub struct HostedMachine {
     /// Why the scheduler finds no host for it.
     pub unschedulable: Option<String>,
     /// Eviction progress according to its guest's status.
-    pub word: EvictionStatus,
+    pub eviction: EvictionStatus,
 }
 
 /// Progress of a machine's eviction.
@@ -40,15 +40,15 @@ pub struct HostedMachine {
 pub enum EvictionStatus {
     /// Not started.
     #[default]
-    Nothing,
+    NotStarted,
     /// Not started, for the given reason.
     Queued(String),
     /// In progress.
-    Leaves,
+    InProgress,
     /// In progress, and waiting as described.
-    Waits(String),
+    Waiting(String),
     /// Blocked until the given problem is fixed.
-    Stays(String),
+    Blocked(String),
 }
 
 /// Reads a machine's eviction progress from its guest's status.
@@ -65,21 +65,21 @@ pub fn eviction_status(status: &GuestClusterStatus, machine: &str) -> EvictionSt
         .or_else(|| with_reason(ConditionType::Stalled, Reason::SettingsMissing))
         .or_else(|| with_reason(ConditionType::Stalled, Reason::Protected));
     if let Some(blocker) = blocker {
-        return EvictionStatus::Stays(blocker.message.clone());
+        return EvictionStatus::Blocked(blocker.message.clone());
     }
     let machine = recorded(status).find(|own| own.name == machine);
     let leaving = machine.and_then(|own| DisruptionReason::parse(own.leaving.as_ref()?));
     match machine.and_then(|own| own.eviction.as_ref()) {
         None if with_reason(ConditionType::Paused, Reason::PausedByUser).is_some() => {
             let message = "its GuestCluster is paused: set spec.paused to false";
-            EvictionStatus::Stays(message.to_owned())
+            EvictionStatus::Blocked(message.to_owned())
         }
-        None if leaving == Some(DisruptionReason::Displaced) => EvictionStatus::Leaves,
-        None => EvictionStatus::Nothing,
+        None if leaving == Some(DisruptionReason::Displaced) => EvictionStatus::InProgress,
+        None => EvictionStatus::NotStarted,
         Some(eviction) => match eviction.message.clone() {
-            Some(message) if eviction.blocked => EvictionStatus::Stays(message),
-            Some(message) => EvictionStatus::Waits(message),
-            None => EvictionStatus::Leaves,
+            Some(message) if eviction.blocked => EvictionStatus::Blocked(message),
+            Some(message) => EvictionStatus::Waiting(message),
+            None => EvictionStatus::InProgress,
         },
     }
 }
@@ -111,12 +111,12 @@ fn state(hosted: &HostedMachine, host: &str) -> (MaintenanceState, Option<String
         return (MaintenanceState::Leaving, Some(message));
     }
     if hosted.launcher {
-        return match &hosted.word {
-            EvictionStatus::Nothing => (MaintenanceState::Waiting, None),
+        return match &hosted.eviction {
+            EvictionStatus::NotStarted => (MaintenanceState::Waiting, None),
             EvictionStatus::Queued(detail) => (MaintenanceState::Waiting, Some(detail.clone())),
-            EvictionStatus::Leaves => (MaintenanceState::Leaving, None),
-            EvictionStatus::Waits(detail) => (MaintenanceState::Leaving, Some(detail.clone())),
-            EvictionStatus::Stays(reason) => (MaintenanceState::Stuck, Some(reason.clone())),
+            EvictionStatus::InProgress => (MaintenanceState::Leaving, None),
+            EvictionStatus::Waiting(detail) => (MaintenanceState::Leaving, Some(detail.clone())),
+            EvictionStatus::Blocked(reason) => (MaintenanceState::Stuck, Some(reason.clone())),
         };
     }
     if !hosted.exists {

@@ -64,9 +64,9 @@ pub(super) fn status(facts: &Facts<'_>, previous: &HostMaintenanceStatus) -> Hos
 /// Describes the machines that fit on no other host.
 pub(super) fn shortage(feasibility: &Feasibility) -> Option<String> {
     let Feasibility::Short {
-        homeless: unplaced,
+        unplaced,
         why: reason,
-        cure: remedy,
+        recommendation: remedy,
     } = feasibility
     else {
         return None;

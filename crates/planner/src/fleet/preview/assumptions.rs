@@ -24,9 +24,9 @@ pub(super) fn start(change: &Change<'_>, now: Timestamp) -> (Desired, State) {
     desired.source.requests.open_until = Some(Timestamp::MAX.to_string());
     let mut state = State {
         observed: Observed {
-            guest: Probe::NotAsked,
-            etcd: Probe::NotAsked,
-            local_volumes: Probe::NotAsked,
+            guest: Probe::NotProbed,
+            etcd: Probe::NotProbed,
+            local_volumes: Probe::NotProbed,
             ..change.observed.cloned().unwrap_or_default()
         },
         status: GuestClusterStatus {
@@ -96,7 +96,7 @@ fn settle(
         return;
     };
     let is_starting = is(&[Phase::Creating, Phase::Booting, Phase::Joined]);
-    if is_starting || !state.observed.instances.contains_key(name) {
+    if is_starting || !state.observed.vmis.contains_key(name) {
         state.run_on(name, host);
     }
     if is_starting {

@@ -94,7 +94,7 @@ impl State {
             self.observed.certificates.insert(
                 name.to_owned(),
                 Certificate {
-                    ends: Timestamp::MAX,
+                    not_after: Timestamp::MAX,
                     names,
                 },
             );
@@ -152,7 +152,7 @@ impl State {
             let (infra, requests) = (&mut self.observed.infra, pool.requests());
             quota::charge(infra, pool, &usage);
             infra.usage.allocate(&host, &requests);
-            infra.holdings.push(Allocation {
+            infra.allocations.push(Allocation {
                 machine: name,
                 host,
                 requests,
@@ -169,7 +169,7 @@ impl State {
         domain: Option<&str>,
     ) -> Result<String, String> {
         let Observed { infra, vms, .. } = &self.observed;
-        let mut peers = infra.holdings.clone();
+        let mut peers = infra.allocations.clone();
         peers.retain(|held| {
             vms.get(&held.machine)
                 .is_some_and(|vm| vm.meta.pool.as_ref() == Some(&pool.name))
@@ -213,7 +213,7 @@ impl State {
             host: Some(host.to_owned()),
             ..Vmi::default()
         };
-        self.observed.instances.insert(name.to_owned(), vmi);
+        self.observed.vmis.insert(name.to_owned(), vmi);
     }
 
     pub(super) fn set_ready(&mut self, pool: &str, name: &str) {
@@ -231,13 +231,13 @@ impl State {
         let observed = &mut self.observed;
         let is_other = |meta: &Meta| meta.machine.as_deref() != Some(name);
         observed.vms.remove(name);
-        observed.instances.remove(name);
+        observed.vmis.remove(name);
         observed.services.remove(name);
         observed.secrets.retain(|_, secret| is_other(&secret.meta));
         observed.disks.retain(|_, disk| is_other(&disk.meta));
         let infra = &mut observed.infra;
         let held: Vec<_> = infra
-            .holdings
+            .allocations
             .extract_if(.., |held| held.machine == name)
             .collect();
         for allocation in &held {

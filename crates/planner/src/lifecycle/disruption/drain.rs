@@ -218,7 +218,7 @@ fn wait_for_detach(
         DETACH_TIMEOUT
     };
     // The Node's own list drops a volume as soon as its detach begins, so the VMI's is used.
-    let hotplugged = machine.instance.iter().flat_map(|vmi| &vmi.hotplugged);
+    let hotplugged = machine.vmi.iter().flat_map(|vmi| &vmi.hotplugged);
     let attached: Vec<_> = hotplugged
         .filter(|name| context.observed.csi.data_volumes.contains_key(*name))
         .collect();

@@ -36,8 +36,8 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     if let Some(machine) = machines.iter().find(|m| check(context, m).is_ok()) {
         update_slices(context, plan);
         let progress = traffic::withdraw(context, plan, machine);
-        if let (Ok(()), Some(vmi)) = (&progress, machine.instance) {
-            plan.delete(Kind::Instance, &machine.name, &vmi.meta, CAUSE);
+        if let (Ok(()), Some(vmi)) = (&progress, machine.vmi) {
+            plan.delete(Kind::Vmi, &machine.name, &vmi.meta, CAUSE);
         }
         report(plan, machine, progress);
         return Flow::Stop;

@@ -41,7 +41,7 @@ pub(super) fn step(
 
 /// Returns whether the machine has launcher Pods on two hosts, during or just after any migration.
 pub(super) fn is_on_two_hosts(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
-    let all = context.observed.infra.holdings.iter();
+    let all = context.observed.infra.allocations.iter();
     all.filter(|holding| holding.machine == machine.name)
         .count()
         > 1
@@ -87,7 +87,7 @@ fn monitor(
         Progress::Succeeded => {
             return Err(Wait::For("the VMI to report its new host".to_owned()));
         }
-        Progress::Moves => {}
+        Progress::Running => {}
     }
     if migration.meta.deleting {
         return Err(Wait::For("the live migration to be cancelled".to_owned()));
@@ -129,13 +129,13 @@ fn monitor(
 
 /// Returns KubeVirt's warning about the machine's migration in parentheses, or nothing.
 pub(super) fn warning(machine: &MachineView<'_>) -> String {
-    let warning = machine.instance.and_then(|vmi| vmi.warning.as_ref());
+    let warning = machine.vmi.and_then(|vmi| vmi.warning.as_ref());
     warning.map(|text| format!(" ({text})")).unwrap_or_default()
 }
 
 /// Cancels the operator's migration of a machine that no longer needs to move.
 pub(super) fn cancel(context: &Context<'_>, plan: &mut PlanBuilder, machine: &MachineView<'_>) {
-    let is_running = |migration: &&Migration| migration.progress == Progress::Moves;
+    let is_running = |migration: &&Migration| migration.progress == Progress::Running;
     if let Some(migration) = context.migration(machine).filter(is_running) {
         abort(plan, migration, "the machine no longer needs to move");
     }

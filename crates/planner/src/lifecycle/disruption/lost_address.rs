@@ -17,7 +17,7 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         .values()
         .filter(|m| !m.is_unmanaged() && !m.is_leaving())
     {
-        let (Some(vmi), Some(secret)) = (machine.instance, machine.user_data) else {
+        let (Some(vmi), Some(secret)) = (machine.vmi, machine.user_data) else {
             continue;
         };
         if let Some(record) = kept_address::missing_record(machine) {
@@ -36,7 +36,7 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
                 .iter()
                 .any(|c| c.reason == Reason::AddressNotKept.as_str());
             if is_recorded && !plan.has_disruption() {
-                plan.delete(Kind::Instance, &machine.name, &vmi.meta, CAUSE);
+                plan.delete(Kind::Vmi, &machine.name, &vmi.meta, CAUSE);
             }
             plan.block(
                 Reason::AddressNotKept,

@@ -57,7 +57,7 @@ pub(crate) fn will_replace(context: &Context<'_>, machine: &MachineView<'_>) -> 
     context.may_replace()
         && machine.is_lost()
         && removal::of_machine(context, machine, DisruptionReason::Lost).is_ok()
-        && machine.asked
+        && machine.is_membership_known
         && machine.joined_before()
         && (machine.role == Role::Worker
             || quorum::allows(context, machine, DisruptionReason::Lost))

@@ -22,7 +22,7 @@ pub(super) fn next<'c, 'a>(
 ) -> Option<&'c MachineView<'a>> {
     let is_due = |(name, uid): (&String, &String)| {
         let machine = context.machines.get(name)?;
-        (machine.role == role && machine.instance?.meta.uid == *uid).then_some(machine)
+        (machine.role == role && machine.vmi?.meta.uid == *uid).then_some(machine)
     };
     let mut due: Vec<_> = context
         .desired

@@ -28,7 +28,7 @@ pub(super) fn next_urgent<'c, 'a>(
     }
     let unwanted = |machine: &'c MachineView<'a>| {
         let reason = turns::unwanted(context, machine)?;
-        (machine.asked && is_removable(context, machine, reason))
+        (machine.is_membership_known && is_removable(context, machine, reason))
             .then_some(Disruption { machine, reason })
     };
     if let Some(disruption) = disruptable(context, role).find_map(unwanted) {

@@ -65,7 +65,7 @@ pub(super) fn advance(
 /// drain, whichever came first. Migrations have their own timeout.
 fn is_stuck(context: &Context<'_>, disruption: Disruption<'_, '_>) -> bool {
     let machine = disruption.machine;
-    let marked = machine.instance.and_then(|i| i.evicted_since);
+    let marked = machine.vmi.and_then(|i| i.evicted_since);
     // An update may have waited days for the window.
     let marked = marked.filter(|_| eviction::of(context, machine) != Some(Eviction::Update));
     let drained = machine.node.and_then(|node| node.drained_since);
@@ -98,7 +98,7 @@ fn run_steps(
     cause: &str,
 ) -> Result<(), Wait> {
     let (machine, reason) = (disruption.machine, disruption.reason);
-    if machine.is_waiting() && machine.asked {
+    if machine.is_waiting() && machine.is_membership_known {
         return take_down_waiting(context, plan, disruption, cause);
     }
     let moves = reason.is_temporary() && reason != DisruptionReason::Restart;
@@ -210,11 +210,11 @@ fn take_down(
     Disruption { machine, reason }: Disruption<'_, '_>,
     cause: &str,
 ) {
-    match (machine.vm, machine.instance) {
+    match (machine.vm, machine.vmi) {
         _ if plan.has_disruption() => {}
         // KubeVirt creates a new VMI, which is scheduled anew.
         (_, Some(vmi)) if reason.is_temporary() => {
-            plan.delete(Kind::Instance, &machine.name, &vmi.meta, cause);
+            plan.delete(Kind::Vmi, &machine.name, &vmi.meta, cause);
         }
         (Some(vm), _) if !reason.is_temporary() => {
             let vm = (Kind::VirtualMachine, &*machine.name, &vm.meta);
@@ -269,7 +269,7 @@ pub(super) fn wait_for_other_disruptions(
     let others = others.filter(|other| !may_overlap(context, machine, other));
     for other in others.filter(|m| !m.host_is_dead && !m.is_unmanaged()) {
         let is_stopping = other.vm.is_some_and(|vm| vm.meta.deleting)
-            || other.instance.is_some_and(|vmi| vmi.meta.deleting);
+            || other.vmi.is_some_and(|vmi| vmi.meta.deleting);
         let is_recovering = other.role == Role::ControlPlane
             && other.joined_before()
             && !eviction::is_forced(context, machine)

@@ -33,9 +33,7 @@ fn remove_from_endpoint(
     plan: &mut PlanBuilder,
     machine: &MachineView<'_>,
 ) -> Result<(), Wait> {
-    let vmi = machine
-        .instance
-        .filter(|_| machine.role == Role::ControlPlane);
+    let vmi = machine.vmi.filter(|_| machine.role == Role::ControlPlane);
     let Some(pod) = vmi.and_then(|vmi| vmi.launcher.as_ref()) else {
         return Ok(());
     };
@@ -125,7 +123,7 @@ pub(super) fn add_to_endpoint(
 }
 
 pub(super) fn has_other_backend(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
-    let address = machine.instance.and_then(|vmi| vmi.address.as_ref());
+    let address = machine.vmi.and_then(|vmi| vmi.address.as_ref());
     context
         .observed
         .serving
@@ -137,7 +135,7 @@ pub(super) fn has_other_backend(context: &Context<'_>, machine: &MachineView<'_>
 /// join.
 pub(super) fn is_only_backend(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     let serving = &context.observed.serving;
-    let address = machine.instance.and_then(|vmi| vmi.address.as_ref());
+    let address = machine.vmi.and_then(|vmi| vmi.address.as_ref());
     machine.role == Role::ControlPlane
         && serving.len() == 1
         && address.is_some_and(|address| serving.contains(address))

@@ -112,10 +112,8 @@ impl<'c, 'a> Selection<'c, 'a> {
                 m.is_up(),
             )
         });
-        let restarts = |m: &MachineView<'_>| {
-            m.instance
-                .is_some_and(|vmi| vmi.migratable != Migratable::Yes)
-        };
+        let restarts =
+            |m: &MachineView<'_>| m.vmi.is_some_and(|vmi| vmi.migratable != Migratable::Yes);
         for (index, &machine) in evicted.iter().enumerate() {
             let may_overlap = || {
                 machine.pool == evicted[0].pool

@@ -43,7 +43,7 @@ pub(crate) fn is_applied(observed: &Observed, object: &Object) -> bool {
         .csi
         .objects
         .get(&object.kind)
-        .is_some_and(|live| live.render.as_deref() == object.digest())
+        .is_some_and(|live| live.manifest_digest.as_deref() == object.digest())
 }
 
 /// RBAC cannot match a prefix, so an admission policy confines the writes.
@@ -64,11 +64,7 @@ fn rules(observed: &Observed) -> Vec<Value> {
         ),
     ];
     // The driver attaches to whichever VM the guest names. An empty list would allow them all.
-    let machines: BTreeSet<_> = observed
-        .vms
-        .keys()
-        .chain(observed.instances.keys())
-        .collect();
+    let machines: BTreeSet<_> = observed.vms.keys().chain(observed.vmis.keys()).collect();
     if !machines.is_empty() {
         let mut hotplug = rbac_rule(
             "subresources.kubevirt.io",

@@ -10,7 +10,7 @@ use ipnet::IpNet;
 use serde_json::{Value, json};
 
 use super::{
-    all_except, ip_block, labelled, machines, namespace, pod_ranges, port, restores,
+    all_except, ip_block, labelled, machines, namespace, pod_cidrs, port, restores,
     restricts_egress, user_rule,
 };
 use crate::manifests::service::API_PORT;
@@ -37,7 +37,7 @@ pub fn site_egress(settings: &IsolationSettings, infrastructure: &[Cidr]) -> Vec
 }
 
 pub(super) fn rules(desired: &Desired, observed: &Observed) -> Vec<Value> {
-    let mut infrastructure = pod_ranges(desired, observed);
+    let mut infrastructure = pod_cidrs(desired, observed);
     infrastructure.extend(observed.isolation.hosts.iter());
     let settings = &desired.settings.isolation;
     let mut rules = vec![

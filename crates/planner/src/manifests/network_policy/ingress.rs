@@ -6,7 +6,7 @@ use guestcluster_api::labels;
 use serde_json::{Value, json};
 
 use super::{
-    all_except, ip_block, labelled, machines, namespace, pod_ranges, port, requested, restores,
+    all_except, ip_block, labelled, machines, namespace, pod_cidrs, port, requested, restores,
     user_rule,
 };
 use crate::manifests::mirrors::mirrors;
@@ -83,7 +83,7 @@ fn published(
     if ranges.is_empty() || listed.iter().any(|range| range.prefix_len() == 0) {
         return rule;
     }
-    let pods = pod_ranges(desired, observed);
+    let pods = pod_cidrs(desired, observed);
     let exempt = listed.iter().chain(observed.isolation.hosts.iter());
     let exempt = exempt.filter(|cidr| pods.iter().any(|pods| pods.overlaps(**cidr)));
     let others = [all_except(pods.iter().copied()), operator(desired)];

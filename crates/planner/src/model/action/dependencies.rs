@@ -11,7 +11,7 @@ use super::{Action, FirstBoot};
 impl Action {
     /// Returns the machine whose VMI must still be the observed one. These writes have no
     /// precondition that could say so.
-    pub fn needs_same_instance(&self) -> Option<&str> {
+    pub fn needs_same_vmi(&self) -> Option<&str> {
         match self {
             Self::RemoveEtcdMember { machine, .. } => Some(machine),
             Self::Create(object) if object.kind == Kind::Migration => {

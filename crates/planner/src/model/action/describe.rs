@@ -36,7 +36,7 @@ impl Action {
                 })
                 | Self::Delete {
                     object: VersionedRef {
-                        kind: Kind::VirtualMachine | Kind::Instance,
+                        kind: Kind::VirtualMachine | Kind::Vmi,
                         ..
                     },
                     ..

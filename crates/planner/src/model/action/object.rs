@@ -11,7 +11,7 @@ pub enum Kind {
     /// `kubevirt.io/v1` VirtualMachine.
     VirtualMachine,
     /// `kubevirt.io/v1` VirtualMachineInstance. Only ever deleted, to restart its VM.
-    Instance,
+    Vmi,
     /// `kubevirt.io/v1` VirtualMachineInstanceMigration.
     Migration,
     /// `migrations.kubevirt.io/v1alpha1` MigrationPolicy, the only cluster-scoped kind.
@@ -50,7 +50,7 @@ impl Kind {
     /// Returns the `apiVersion`.
     pub const fn api_version(self) -> &'static str {
         match self {
-            Self::VirtualMachine | Self::Instance | Self::Migration => "kubevirt.io/v1",
+            Self::VirtualMachine | Self::Vmi | Self::Migration => "kubevirt.io/v1",
             Self::MigrationPolicy => "migrations.kubevirt.io/v1alpha1",
             Self::DataVolume => "cdi.kubevirt.io/v1beta1",
             Self::NetworkPolicy => "networking.k8s.io/v1",
@@ -70,7 +70,7 @@ impl Kind {
             VirtualMachine MigrationPolicy DataVolume Service EndpointSlice Secret NetworkPolicy
             ServiceAccount Role RoleBinding Deployment MachineSet Machine VolumeSnapshot;
             Self::TlsRoute => "TLSRoute",
-            Self::Instance => "VirtualMachineInstance",
+            Self::Vmi => "VirtualMachineInstance",
             Self::Migration => "VirtualMachineInstanceMigration",
             Self::Claim => "PersistentVolumeClaim",
         }

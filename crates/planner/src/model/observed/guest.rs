@@ -102,7 +102,7 @@ pub struct GuestNode {
     /// The Node is Ready.
     pub ready: bool,
     /// The kubelet's message while the Node is not ready.
-    pub trouble: Option<String>,
+    pub problem: Option<String>,
     /// The kubelet's version, such as `v1.36.3`.
     pub kubelet_version: String,
     /// The size of the kubelet's filesystem, if it is reported.

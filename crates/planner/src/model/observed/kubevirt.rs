@@ -48,7 +48,7 @@ pub struct Vmi {
     /// Host.
     pub host: Option<String>,
     /// When it was scheduled.
-    pub placed: Option<Timestamp>,
+    pub scheduled_at: Option<Timestamp>,
     /// Address on the pod network.
     pub address: Option<String>,
     /// The scheduler's message while it is unschedulable.
@@ -145,7 +145,7 @@ pub struct MigrationPolicy {
     /// Identity.
     pub meta: Meta,
     /// Digest of the last applied manifest.
-    pub render: Option<String>,
+    pub manifest_digest: Option<String>,
 }
 
 /// Progress of a live migration.
@@ -153,7 +153,7 @@ pub struct MigrationPolicy {
 pub enum Progress {
     /// In progress.
     #[default]
-    Moves,
+    Running,
     /// The machine runs on the target host.
     Succeeded,
     /// The machine still runs on the source host.

@@ -11,7 +11,7 @@ pub struct NetworkPolicy {
     /// Identity.
     pub meta: Meta,
     /// Digest of the last applied manifest.
-    pub render: Option<String>,
+    pub manifest_digest: Option<String>,
 }
 
 impl NetworkPolicy {
@@ -21,11 +21,14 @@ impl NetworkPolicy {
     }
 
     pub(crate) fn restricts(&self, direction: Direction) -> bool {
-        let mut parts = self.render.iter().flat_map(|render| render.split('-'));
+        let mut parts = self
+            .manifest_digest
+            .iter()
+            .flat_map(|render| render.split('-'));
         parts.any(|part| part == direction.as_str())
     }
 
     pub(crate) fn was_applied_from(&self, manifest: &Object) -> bool {
-        self.render.as_deref() == manifest.body["metadata"]["annotations"][RENDER].as_str()
+        self.manifest_digest.as_deref() == manifest.body["metadata"]["annotations"][RENDER].as_str()
     }
 }

@@ -39,5 +39,5 @@ pub struct Volume {
     /// Name.
     pub name: String,
     /// Node affinity, if any.
-    pub reach: Option<VolumeAffinity>,
+    pub affinity: Option<VolumeAffinity>,
 }

@@ -80,11 +80,11 @@ pub fn mismatches(
 fn lacks_volume(observed: &Observed, attachment: &Attachment) -> bool {
     let (machine, volume) = (&attachment.node, &attachment.volume);
     let lacks = |vmi: &Vmi| !vmi.hotplugged.contains(volume);
-    if observed.vms.contains_key(machine) || observed.instances.contains_key(machine) {
+    if observed.vms.contains_key(machine) || observed.vmis.contains_key(machine) {
         return running_vmi(observed, machine).is_some_and(lacks);
     }
     // The Node may belong to a VM of another name.
-    observed.instances.values().all(lacks)
+    observed.vmis.values().all(lacks)
 }
 
 /// Only a running VMI is known to list all volumes of its VM.
@@ -93,7 +93,7 @@ fn running_vmi<'a>(observed: &'a Observed, machine: &str) -> Option<&'a Vmi> {
         .vms
         .get(machine)
         .filter(|vm| !vm.unmanaged && !vm.meta.deleting)?;
-    let vmi = observed.instances.get(machine)?;
+    let vmi = observed.vmis.get(machine)?;
     (vmi.phase == "Running" && !vmi.meta.deleting).then_some(vmi)
 }
 

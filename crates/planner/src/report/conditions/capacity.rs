@@ -13,7 +13,7 @@ use crate::model::n_plus_one::{GuestAnalysis, Loss, shortfall_message, zone_labe
 use crate::model::observed::Observed;
 
 fn analysis(observed: &Observed) -> Option<&GuestAnalysis> {
-    observed.fleet.as_ref()?.outlook.as_ref()
+    observed.fleet.as_ref()?.analysis.as_ref()
 }
 
 /// Returns `status.capacity`. The previous value is kept until the first analysis.
@@ -30,10 +30,10 @@ pub(crate) fn status(
         return CapacityStatus::default();
     };
     let worst = analysis.worst().map(|(host, _)| host.clone());
-    let is_known = worst.is_some() || analysis.not_known.is_empty();
+    let is_known = worst.is_some() || analysis.inconclusive.is_empty();
     let zones = analysis.zones.as_ref().filter(|zones| zones.count > 0);
     let worst_zone = zones.and_then(|zones| Some(zones.worst()?.0.clone()));
-    let zones = zones.filter(|zones| worst_zone.is_some() || zones.not_known.is_empty());
+    let zones = zones.filter(|zones| worst_zone.is_some() || zones.inconclusive.is_empty());
     CapacityStatus {
         survives_host_loss: is_known.then_some(worst.is_none()),
         worst_host: worst,
@@ -71,8 +71,8 @@ pub(super) fn available(facts: &Facts<'_>) -> Verdict {
         let message = failure_message(name, loss, &zones.losses, zone_label);
         return no(Reason::ZoneLossNotSurvived, message);
     }
-    let zones_not_known = zones.iter().flat_map(|zones| &zones.not_known);
-    let hosts_not_known = analysis.not_known.iter().cloned();
+    let zones_not_known = zones.iter().flat_map(|zones| &zones.inconclusive);
+    let hosts_not_known = analysis.inconclusive.iter().cloned();
     let inconclusive: Vec<String> = hosts_not_known
         .chain(zones_not_known.map(|name| zone_label(name)))
         .collect();
@@ -111,8 +111,8 @@ fn failure_message(
     all: &BTreeMap<String, Loss>,
     label: fn(&str) -> String,
 ) -> String {
-    let remedy = loss.cure.as_deref();
-    let worst = shortfall_message(&label(name), &loss.homeless, &loss.why, remedy);
+    let remedy = loss.recommendation.as_deref();
+    let worst = shortfall_message(&label(name), &loss.unplaced, &loss.why, remedy);
     let others = all.keys().filter(|other| *other != name);
     let others: Vec<String> = others.map(|other| label(other)).collect();
     if others.is_empty() {
@@ -124,7 +124,7 @@ fn failure_message(
 
 /// Reports hosts that exceed the tenant's `maxPerHost`.
 pub(super) fn tenant_cap_exceeded(facts: &Facts<'_>) -> Option<Verdict> {
-    let violations = &analysis(facts.observed)?.crowds;
+    let violations = &analysis(facts.observed)?.cap_violations;
     let first = violations.first()?;
     let all = violations
         .iter()

@@ -24,7 +24,7 @@ pub(super) fn control_plane(facts: &Facts<'_>) -> Verdict {
             Reason::GuestUnreachable,
             format!("The guest API is unreachable: {error}"),
         ),
-        Probe::Known(_) | Probe::NotAsked if u32::try_from(ready).is_ok_and(|r| r >= desired) => {
+        Probe::Known(_) | Probe::NotProbed if u32::try_from(ready).is_ok_and(|r| r >= desired) => {
             yes(
                 Reason::Available,
                 message + &node_pressure(facts, &[Role::ControlPlane]),
@@ -34,7 +34,7 @@ pub(super) fn control_plane(facts: &Facts<'_>) -> Verdict {
             let (reason, detail) = not_ready(facts, &[Role::ControlPlane]);
             yes(reason, format!("{message}{detail}"))
         }
-        Probe::NotAsked => unknown(Reason::Pending, message),
+        Probe::NotProbed => unknown(Reason::Pending, message),
     }
 }
 

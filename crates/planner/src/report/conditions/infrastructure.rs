@@ -33,9 +33,9 @@ pub(super) fn accepted(facts: &Facts<'_>) -> Verdict {
     }
     let infra = &facts.observed.infra;
     let settings = &facts.desired.settings;
-    let pods_known = !infra.pod_ranges.is_empty() || !settings.infra_pod_ranges.is_empty();
+    let pods_known = !infra.pod_cidrs.is_empty() || !settings.infra_pod_cidrs.is_empty();
     let services_known =
-        !infra.service_ranges.is_empty() || !settings.infra_service_ranges.is_empty();
+        !infra.service_cidrs.is_empty() || !settings.infra_service_cidrs.is_empty();
     if !(pods_known && services_known) {
         return yes(
             Reason::InfraRangesUnknown,
@@ -112,7 +112,7 @@ fn unschedulable(facts: &Facts<'_>) -> Option<String> {
         (facts.machines.values()).any(|m| m.is_leaving() && m.host().is_some() && !m.host_is_dead);
     let mut needed = (facts.machines.values()).filter(|m| !(is_room_freed && m.is_waiting()));
     needed.find_map(|m| {
-        let reason = m.instance.and_then(|vmi| vmi.unschedulable.as_ref())?;
+        let reason = m.vmi.and_then(|vmi| vmi.unschedulable.as_ref())?;
         let device_hint = devices::missing_device_hint(facts, m);
         let device_hint = device_hint.map(|hint| format!("; {hint}"));
         let device_hint = device_hint.unwrap_or_default();
@@ -142,7 +142,7 @@ pub(super) fn live_migratable(facts: &Facts<'_>) -> Verdict {
         let has_devices =
             |m: &MachineView<'_>| facts.desired.pool(&m.pool).is_some_and(Pool::has_devices);
         let machines = facts.machines.values().filter(move |m| !has_devices(m));
-        machines.filter_map(|machine| Some((machine, &machine.instance?.migratable)))
+        machines.filter_map(|machine| Some((machine, &machine.vmi?.migratable)))
     };
     let pinned = reported().find_map(|(machine, migratable)| match migratable {
         Migratable::No(reason) => Some((&machine.name, reason)),
@@ -183,7 +183,7 @@ fn address_not_kept(facts: &Facts<'_>) -> Option<Verdict> {
         );
         return Some(no(Reason::AddressNotKept, message));
     }
-    let mut vmis = facts.observed.instances.values();
+    let mut vmis = facts.observed.vmis.values();
     (!facts.desired.settings.infra_keeps_vm_addresses
         && vmis.any(|vmi| vmi.pod_addresses.is_some()))
     .then(|| {
@@ -198,7 +198,7 @@ fn address_not_kept(facts: &Facts<'_>) -> Option<Verdict> {
 fn quota_too_low(facts: &Facts<'_>) -> Option<Verdict> {
     let infra = &facts.observed.infra;
     // A migration in progress uses the spare quota itself.
-    if infra.quotas.is_empty() || infra.holdings.len() > facts.observed.instances.len() {
+    if infra.quotas.is_empty() || infra.allocations.len() > facts.observed.vmis.len() {
         return None;
     }
     facts.machines.iter().find_map(|(name, machine)| {

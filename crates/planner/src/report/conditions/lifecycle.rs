@@ -35,7 +35,7 @@ pub(super) fn change_in_progress(facts: &Facts<'_>) -> Option<Verdict> {
     if let Some((_, reason, message)) = blocked_by(facts, &IN_PROGRESS) {
         return Some(with_blocker(facts, yes(reason, message)));
     }
-    let Some((machine, reason)) = facts.plan.departures.iter().flatten().next() else {
+    let Some((machine, reason)) = facts.plan.removals.iter().flatten().next() else {
         let (_, reason, message) = baking::refresh(facts)
             .filter(|own| {
                 own.1 != Reason::AwaitingWindow && blocked_by(facts, window::CLOSED).is_none()
@@ -146,7 +146,7 @@ pub(super) fn remediating(facts: &Facts<'_>) -> Verdict {
     if let Some((_, reason, message)) = blocked_by(facts, &reasons) {
         return yes(reason, message);
     }
-    let removals = facts.plan.departures.iter().flatten();
+    let removals = facts.plan.removals.iter().flatten();
     let mut failed = removals.filter(|(_, reason)| reason.is_remediation());
     match failed.next() {
         Some((machine, reason)) => yes(

@@ -108,7 +108,7 @@ fn disks(observed: &Observed) -> Vec<EtcdDisk<'_>> {
             Some(EtcdDisk {
                 claim: pvc,
                 volume: &volume.name,
-                reach: volume.reach.as_ref(),
+                affinity: volume.affinity.as_ref(),
             })
         })
         .collect()

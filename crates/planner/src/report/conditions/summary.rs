@@ -56,9 +56,9 @@ pub(super) fn ready(facts: &Facts<'_>, parts: &BTreeMap<ConditionType, Verdict>)
     // A guest that needs manual intervention is not Ready, even if it is serving.
     let is_unresolved = |blocker: &&Blocker| {
         let pause = blocker.reason == Reason::PausedByUser;
-        blocker.reason == Reason::BootstrapFailed || (blocker.needs_person && !pause)
+        blocker.reason == Reason::BootstrapFailed || (blocker.needs_intervention && !pause)
     };
-    if let Some(blocker) = facts.plan.holds.iter().find(is_unresolved) {
+    if let Some(blocker) = facts.plan.blockers.iter().find(is_unresolved) {
         return no(blocker.reason, blocker.message.clone());
     }
     let machines = facts.desired.control_plane_size() + facts.desired.worker_count();
@@ -70,7 +70,11 @@ pub(super) fn ready(facts: &Facts<'_>, parts: &BTreeMap<ConditionType, Verdict>)
 }
 
 pub(super) fn stalled(facts: &Facts<'_>, ready: &Verdict) -> Verdict {
-    let blocker = facts.plan.holds.iter().find(|blocker| blocker.needs_person);
+    let blocker = facts
+        .plan
+        .blockers
+        .iter()
+        .find(|blocker| blocker.needs_intervention);
     match blocker {
         // A pause is intentional.
         Some(blocker) if blocker.reason != Reason::PausedByUser && ready.0 != Status::True => {

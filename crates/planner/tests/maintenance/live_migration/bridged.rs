@@ -68,7 +68,7 @@ fn restarts_a_machine_with_another_address_and_stops_migrating(#[values(1, 3)] c
     let actions = run(&mut world, |world| {
         world
             .observe()
-            .instances
+            .vmis
             .get(MACHINE)
             .is_some_and(|vmi| vmi.meta.uid != uid)
     });
@@ -98,7 +98,7 @@ fn cancels_a_migration_to_another_address() {
             .values()
             .find_map(|migration| migration.meta.machine.as_ref());
         let pods = observed
-            .instances
+            .vmis
             .get_mut(moving.unwrap())
             .unwrap()
             .pod_addresses

@@ -67,7 +67,7 @@ fn member_waits_ten_minutes_for_a_worker_that_keeps_restarting() {
     world.run_until(10, |_, _| false);
     let status = eviction_status(&world.status(), MEMBER);
     assert!(
-        matches!(&status, EvictionStatus::Waits(cause) if cause.contains(WORKER)),
+        matches!(&status, EvictionStatus::Waiting(cause) if cause.contains(WORKER)),
         "{status:?}"
     );
     let start = world.now();
@@ -89,7 +89,7 @@ fn worker_does_not_wait_for_a_member_without_a_host() {
     world.infra_mut().hosts.truncate(3);
     world.step(Step::Drain(0));
     let has_left = |world: &World| {
-        let vmi = world.observe().instances.remove(WORKER);
+        let vmi = world.observe().vmis.remove(WORKER);
         vmi.is_some_and(|vmi| vmi.host.is_some_and(|host| host != "host-1"))
     };
     assert!(
@@ -146,7 +146,7 @@ fn backend_is_drained_once_the_member_forwards_traffic(#[values(false, true)] fo
     world.step(Step::Restart(Role::Worker, true));
     let mut observed = world.observe();
     let pod = observed
-        .instances
+        .vmis
         .get_mut(WORKER)
         .unwrap()
         .launcher

@@ -6,7 +6,7 @@ use guestcluster_testkit::pairs;
 use guestcluster_testkit::world::{Fault, ReconcileFault, Step, World};
 use k8s_openapi::jiff::SignedDuration;
 
-use super::{departures, draining, guest, on_first_host, watch};
+use super::{draining, guest, on_first_host, removals, watch};
 
 /// No Pod terminates, because no time passes.
 fn begin_drains(world: &mut World) -> usize {
@@ -48,9 +48,9 @@ fn handover_keeps_no_adopted_machine_on_a_forced_host() {
     world.start_maintenance("host-1", CapacityPolicy::Ignore);
     let mut observed = world.observe();
     observed.vms.get_mut("prod-general-1").unwrap().meta.adopted = true;
-    assert_eq!(departures(&world, &observed), [""; 0]);
+    assert_eq!(removals(&world, &observed), [""; 0]);
     observed.infra.forced.insert("host-1".to_owned());
-    assert_eq!(departures(&world, &observed), ["prod-general-1"]);
+    assert_eq!(removals(&world, &observed), ["prod-general-1"]);
 }
 
 #[test]
@@ -73,9 +73,9 @@ fn drains_that_block_each_other_yield_to_the_oldest() {
             (pod.deleting, pod.refused) = (false, Some("the disruption budget".to_owned()));
         }
     }
-    assert_eq!(departures(&world, &observed).len(), 2);
+    assert_eq!(removals(&world, &observed).len(), 2);
     world.skip(SignedDuration::from_mins(10));
-    assert_eq!(departures(&world, &observed), ["prod-general-2"]);
+    assert_eq!(removals(&world, &observed), ["prod-general-2"]);
 }
 
 #[test]

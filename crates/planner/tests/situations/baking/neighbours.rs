@@ -47,7 +47,7 @@ fn started(
     );
     assert!(plan.unused.is_empty());
     let ((namespace, _), mut bake) = plan.bakes.pop_first().unwrap();
-    assert!(!bake.progress.needs_person, "{:?}", bake.progress);
+    assert!(!bake.progress.needs_intervention, "{:?}", bake.progress);
     let Write::Create(object) = bake.writes.pop()? else {
         return None;
     };

@@ -16,10 +16,10 @@ use crate::situations::{until, world};
 fn strand_images(observed: &mut Observed) {
     let host = SelectorRequirement {
         of: SelectorKey::Name,
-        test: SelectorOperator::In(vec!["gone".to_owned()]),
+        operator: SelectorOperator::In(vec!["gone".to_owned()]),
     };
     let volume = Volume {
-        reach: Some(VolumeAffinity {
+        affinity: Some(VolumeAffinity {
             terms: vec![vec![host]],
         }),
         ..Volume::default()
@@ -50,9 +50,9 @@ fn no_machine_goes_while_its_image_is_unreadable(
     world.edit(|cluster| merge(cluster, &json!({ "image": image })));
     settle(&mut world);
     replace_worker_in_place(&mut world);
-    assert_eq!(world.dry_run().0.departures.unwrap().len(), 1);
+    assert_eq!(world.dry_run().0.removals.unwrap().len(), 1);
     let (plan, status) = world.dry_run_with(&stranded(&world));
-    assert_eq!(plan.departures.unwrap().len(), 0);
+    assert_eq!(plan.removals.unwrap().len(), 0);
     assert_has(&condition(&status, "NodeImageAvailable"), cause);
     let deletes =
         |action| matches!(action, Action::Delete { object, .. } if object.kind == Kind::DataVolume);

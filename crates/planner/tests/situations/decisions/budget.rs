@@ -79,7 +79,7 @@ fn parallel_drains_leave_a_worker_in_their_own_pool() {
 #[rstest]
 #[case::drained(|g: &mut Snapshot| g.drain("g-a-1"), true)]
 #[case::just_failed(|g: &mut Snapshot| g.node("g-a-1").ready = false, true)]
-#[case::without_vmi(|g: &mut Snapshot| drop(g.observed.instances.remove("g-a-1")), true)]
+#[case::without_vmi(|g: &mut Snapshot| drop(g.observed.vmis.remove("g-a-1")), true)]
 #[case::dead_host(|g: &mut Snapshot| {
     g.node("g-a-1").ready = false;
     g.put_on_dead_host("g-a-1");
@@ -164,7 +164,7 @@ fn earlier_scale_down_is_no_handover() {
 
 #[rstest]
 #[case::shrunk(2, false, [(Some(2), true), (Some(2), false)])]
-#[case::emptied(0, false, [(Some(0), true), (Some(2), false)])]
+#[case::draining_hosts(0, false, [(Some(0), true), (Some(2), false)])]
 #[case::paused(2, true, [(Some(3), false), (Some(1), false)])]
 fn status_records_a_handover_once_it_can_begin(
     #[case] replicas: i32,

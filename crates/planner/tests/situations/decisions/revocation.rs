@@ -63,7 +63,7 @@ fn bindings_are_rewritten_before_the_endpoint_opens() {
         .observed
         .services
         .get_mut(&names::endpoint_service("g"));
-    let digest = service.unwrap().render.as_mut().unwrap();
+    let digest = service.unwrap().manifest_digest.as_mut().unwrap();
     digest.insert_str(0, ENDPOINT_CLOSED);
     assert_eq!(guest.kinds(), ["BindAdmins", "UnbindGroups", "SetEndpoint"]);
 }
@@ -82,7 +82,7 @@ fn restore_closes_the_endpoint_only_after_a_revocation(
         world.restore_phase() == Some(RestorePhase::Restoring)
     });
     let service = &world.observe().services[&names::endpoint_service("g")];
-    let digest = service.render.as_ref().unwrap();
+    let digest = service.manifest_digest.as_ref().unwrap();
     assert_eq!(digest.starts_with(ENDPOINT_CLOSED), closes);
 }
 

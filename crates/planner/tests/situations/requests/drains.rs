@@ -11,7 +11,7 @@ use guestcluster_testkit::build::cluster;
 use guestcluster_testkit::world::World;
 use rstest::rstest;
 
-use super::{assert_says, instances, settled, stopped, until, until_drained};
+use super::{assert_says, settled, stopped, until, until_drained, vmis};
 
 const ONLY: &str = "prod-general-1";
 const BUDGET: &str = "the disruption budget web";
@@ -34,7 +34,7 @@ fn restart(world: &mut World) {
 }
 
 fn drain_host(world: &mut World) {
-    let host = world.observe().instances[ONLY].host.clone().unwrap();
+    let host = world.observe().vmis[ONLY].host.clone().unwrap();
     world.start_maintenance(&host, CapacityPolicy::Enforce);
 }
 
@@ -53,7 +53,7 @@ fn drain_that_would_strand_pods_waits_and_alerts(
     #[values(restart, drain_host, scale_down, delete_first)] start: fn(&mut World),
 ) {
     let mut world = guest(|_| {});
-    let (before, pods) = (instances(&world), world.pods_mut(ONLY).clone());
+    let (before, pods) = (vmis(&world), world.pods_mut(ONLY).clone());
     block(&mut world, true);
     assert!(world.is_idle() && !alerts(&world));
     start(&mut world);
@@ -75,7 +75,7 @@ fn drain_that_would_strand_pods_waits_and_alerts(
 #[test]
 fn withdrawing_a_blocked_restart_ends_the_alert() {
     let mut world = guest(|_| {});
-    let before = instances(&world);
+    let before = vmis(&world);
     block(&mut world, true);
     restart(&mut world);
     until(&mut world, alerts);
@@ -90,7 +90,7 @@ fn drain_that_has_begun_is_not_undone(
     #[values(restart, drain_host, scale_down)] start: fn(&mut World),
 ) {
     let mut world = guest(|_| {});
-    let before = instances(&world);
+    let before = vmis(&world);
     start(&mut world);
     until_drained(&mut world, ONLY);
     block(&mut world, true);
@@ -116,7 +116,7 @@ fn pending_pods_may_call_the_autoscaler(#[case] max: u32, #[case] is_drained: bo
 #[test]
 fn drain_with_a_timeout_is_not_held_back() {
     let mut world = guest(|spec| spec.workers[0].drain_timeout_seconds = 60);
-    let before = instances(&world);
+    let before = vmis(&world);
     block(&mut world, true);
     restart(&mut world);
     assert_eq!(stopped(&mut world, &before), [ONLY]);
@@ -171,7 +171,7 @@ fn pod_without_a_controller_stays_in_a_restart(
         due: true,
         ..GuestPod::default()
     });
-    let before = instances(&world);
+    let before = vmis(&world);
     start(&mut world);
     until_drained(&mut world, ONLY);
     let evicts = |action: &Action| matches!(action, Action::Evict { pods, .. } if pods.iter().any(|pod| pod.standalone));
@@ -182,7 +182,7 @@ fn pod_without_a_controller_stays_in_a_restart(
 #[test]
 fn restart_of_a_cordoned_node_ends() {
     let mut world = guest(|_| {});
-    let before = instances(&world);
+    let before = vmis(&world);
     world.node_mut(ONLY).unwrap().unschedulable = true;
     restart(&mut world);
     assert_eq!(stopped(&mut world, &before), [ONLY]);

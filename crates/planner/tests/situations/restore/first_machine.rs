@@ -98,9 +98,9 @@ fn is_discarded_if_it_cannot_take_over() {
         |world| world.transition(&Transition::Freeze(FIRST.to_owned())),
         |world| world.edit(|cluster| cluster.spec.control_plane.machine.cpu += 1),
     ];
-    for trouble in troubles {
+    for problem in troubles {
         let mut world = booted();
-        trouble(&mut world);
+        problem(&mut world);
         until(&mut world, |world| {
             let restore = world.status().restore.unwrap();
             restore.discarded_machines == [FIRST]
@@ -153,7 +153,7 @@ fn is_kept_if_it_no_longer_needs_its_lost_server() {
 fn leaves_a_forced_host_while_the_guest_is_paused() {
     let mut world = booted();
     world.edit(|cluster| cluster.spec.paused = true);
-    let host = world.observe().instances[FIRST].host.clone().unwrap();
+    let host = world.observe().vmis[FIRST].host.clone().unwrap();
     world.infra_mut().forced.insert(host);
     until_planned(
         &mut world,

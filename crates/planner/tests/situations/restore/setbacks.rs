@@ -219,7 +219,7 @@ fn cancelled_restore_moves_no_endpoint_before_a_certificate_is_read() {
         let (plan, _) = world.dry_run_with(observed);
         let moves = |action: &Action| matches!(action, Action::MoveEndpoint { .. });
         assert!(!plan.actions.iter().any(moves), "{:#?}", plan.actions);
-        let mut causes = plan.holds.iter().map(|blocker| &blocker.message);
+        let mut causes = plan.blockers.iter().map(|blocker| &blocker.message);
         causes.any(|cause| cause.contains("API server's certificate"))
     };
     assert!(!waits(&observed));

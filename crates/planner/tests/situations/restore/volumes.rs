@@ -248,8 +248,8 @@ fn deletion_that_waits_for_a_retained_volume_says_how_to_give_it_up() {
     until(&mut world, |world| data(world)[0] == Some("first"));
     world.delete_cluster();
     until(&mut world, |world| {
-        let mut holds = world.dry_run().0.holds.into_iter();
-        holds.any(|hold| hold.message.contains("To give one up, annotate"))
+        let mut blockers = world.dry_run().0.blockers.into_iter();
+        blockers.any(|blocker| blocker.message.contains("To give one up, annotate"))
     });
     until(&mut world, |world| world.cluster().is_none());
     assert_eq!(data(&world)[0], Some("later"));

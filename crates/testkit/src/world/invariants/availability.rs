@@ -145,7 +145,7 @@ impl World {
                 .then(|| format!("{node} was uncordoned while its kubelet was down")),
             Action::SetDrain { node, .. } => self.budget_error(desired, status, node),
             Action::Delete { object, .. }
-                if matches!(object.kind, Kind::VirtualMachine | Kind::Instance) =>
+                if matches!(object.kind, Kind::VirtualMachine | Kind::Vmi) =>
             {
                 self.budget_error(desired, status, &object.name)
             }

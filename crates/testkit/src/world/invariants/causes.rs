@@ -159,7 +159,7 @@ impl World {
                 || own.keys != current.keys
                 // A worker that joins while the endpoint changes still gets the old host.
                 || (role_of(name) == Role::Worker && self.uses_old_host(spec, name))
-                || (role_of(name) == Role::ControlPlane && left < self.certificate_life() / 3)
+                || (role_of(name) == Role::ControlPlane && left < self.certificate_validity() / 3)
                 || (role_of(name) == Role::ControlPlane && lacks_san)
                 || annotations.any(|all| all.contains_key(&request)),
         )

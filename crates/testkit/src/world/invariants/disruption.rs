@@ -36,7 +36,7 @@ impl World {
             let (needs_guest, needs_etcd) = match action {
                 // The machine is cut off, and may be the only API server.
                 Action::Delete { object, .. }
-                    if object.kind == Kind::Instance && self.has_lost_address(&object.name) =>
+                    if object.kind == Kind::Vmi && self.has_lost_address(&object.name) =>
                 {
                     (false, false)
                 }
@@ -108,7 +108,7 @@ impl World {
                 "VM {name} was deleted while its member was in etcd"
             ));
         }
-        if matches!(object.kind, Kind::VirtualMachine | Kind::Instance) {
+        if matches!(object.kind, Kind::VirtualMachine | Kind::Vmi) {
             self.check_one_at_a_time(name);
         }
     }
@@ -157,13 +157,13 @@ impl World {
     /// A machine is drained or taken out of the endpoint only if status records its removal or
     /// failure, or if its host is draining or shared.
     fn check_recorded(&mut self, observed: &Observed, machine: &str) {
-        let vmi = observed.instances.get(machine);
+        let vmi = observed.vmis.get(machine);
         let evicted = vmi.is_some_and(|vmi| {
             vmi.evicted_from.is_some() || self.had_maintenance(vmi.host.as_ref())
         });
         let status = self.status();
         let failed = recorded(&status).any(|m| m.name == machine && m.phase == "Failed");
-        let evicted = evicted || super::eviction::shares_host(&observed.instances, machine);
+        let evicted = evicted || super::eviction::shares_host(&observed.vmis, machine);
         let evicted = evicted || self.is_restart_requested(machine, vmi);
         let failed = failed || self.is_repair_restart(machine);
         if !evicted && !failed && !self.is_removal_recorded(machine) {

@@ -56,7 +56,7 @@ impl World {
         };
         let all = self.objects.migrations.values().map(|t| &t.migration);
         let other = all
-            .filter(|migration| migration.progress == Progress::Moves)
+            .filter(|migration| migration.progress == Progress::Running)
             .filter_map(|migration| migration.meta.machine.clone())
             .filter(|other| other != machine && runs(other))
             .find(|other| role_of(other) == role_of(machine));

@@ -86,7 +86,7 @@ fn two_hundred_hosts() -> Result<()> {
     );
     site.nodes[2].status.conditions.clear();
     site.nodes[6].spec.unschedulable = true;
-    (site.links[3].host, site.links[3].state) = (None, State::Waits);
+    (site.links[3].host, site.links[3].state) = (None, State::Pending);
 
     let browser = Browser::open(&site.with_map(html), 1920, 1080)?;
     assert_eq!(browser.count(".card")?, 200);

@@ -13,7 +13,7 @@ pub(super) fn find(observed: &Observed, components: &Components, is_settled: boo
     let Some(guest) = observed.guest.known() else {
         return symptoms;
     };
-    for (name, vmi) in &observed.instances {
+    for (name, vmi) in &observed.vmis {
         if vmi.phase != "Running" || vmi.meta.deleting || observed.is_waiting(name) {
             continue;
         }
@@ -53,7 +53,7 @@ mod tests {
             ..Observed::default()
         };
         for (name, has_joined) in [("new", false), ("old", true)] {
-            observed.instances.entry(name.to_owned()).or_default().phase = "Running".to_owned();
+            observed.vmis.entry(name.to_owned()).or_default().phase = "Running".to_owned();
             let user_data = observed.secrets.entry(names::user_data_secret(name));
             user_data.or_default().scrubbed = has_joined;
         }

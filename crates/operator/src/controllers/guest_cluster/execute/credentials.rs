@@ -105,14 +105,15 @@ impl Credentials<'_> {
         metadata: &Value,
     ) -> Result<(Value, SecretData), Error> {
         let ca = self.read_ca(CaKind::Kubernetes).await?;
-        let lifetime = MAX_KUBECONFIG_LIFETIME.min(self.objects.run.scope.desired.certificate_life);
+        let lifetime =
+            MAX_KUBECONFIG_LIFETIME.min(self.objects.run.scope.desired.certificate_validity);
         let validity = Validity::starting(self.objects.run.now.as_second(), lifetime.as_secs());
         let group = metadata["annotations"][labels::ADMIN_GROUP].as_str();
         let issued = ca.issue_client_in(group.or(profile.organization()), profile, validity);
         let kubeconfig = Kubeconfig {
             cluster: &self.objects.run.scope.desired.identity.name,
             server: &format!("https://{address}"),
-            authority: ca.certificate(),
+            ca: ca.certificate(),
             credentials: &issued.map_err(Error::Minting)?,
         };
         let document = server_name.map_or_else(

@@ -115,7 +115,7 @@ pub(super) async fn ensure_not_restarted(objects: Objects<'_>, machine: &str) ->
         objects.infra.read(&scope.key.namespace, machine).await?;
     let own = live
         .filter(|vmi| vmi.labels().get(labels::CLUSTER_UID) == Some(&scope.desired.identity.uid));
-    let known = observed.instances.get(machine).map(|vmi| &vmi.meta.uid);
+    let known = observed.vmis.get(machine).map(|vmi| &vmi.meta.uid);
     if own.is_some_and(|vmi| vmi.metadata.uid.as_ref() != known) {
         return Err(Error::Gone(format!("{machine} has restarted")));
     }

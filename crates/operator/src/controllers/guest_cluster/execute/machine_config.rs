@@ -181,7 +181,7 @@ fn boot_role(desired: &Desired, pool: &Pool, request: &UserData) -> BootRole {
 fn components(desired: &Desired, cert_sans: &[String]) -> Components {
     let control_plane = &desired.control_plane;
     Components {
-        certificate_validity_period: (desired.certificate_life != DEFAULT_CERTIFICATE_VALIDITY)
+        certificate_validity_period: (desired.certificate_validity != DEFAULT_CERTIFICATE_VALIDITY)
             .then(|| control_plane.certificate_validity_period.clone()),
         cert_sans: cert_sans.to_vec(),
         api_server: control_plane.api_server.extra_args.clone(),

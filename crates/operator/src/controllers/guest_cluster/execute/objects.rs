@@ -39,7 +39,7 @@ macro_rules! with_api {
     ($objects:expr, $kind:expr, $api:ident => $body:expr) => {
         with_api!($objects, $kind, $api => $body;
             VirtualMachine: VirtualMachine,
-            Instance: VirtualMachineInstance,
+            Vmi: VirtualMachineInstance,
             Migration: VirtualMachineInstanceMigration,
             DataVolume: DataVolume,
             Claim: PartialObjectMeta<PersistentVolumeClaim>,
@@ -291,7 +291,7 @@ fn observed_uid(run: &Reconcile<'_>, object: &Object) -> Option<String> {
     let (observed, name) = (run.observed, &object.name);
     let meta = match object.kind {
         Kind::VirtualMachine => observed.vms.get(name).map(|vm| &vm.meta),
-        Kind::Instance => observed.instances.get(name).map(|vmi| &vmi.meta),
+        Kind::Vmi => observed.vmis.get(name).map(|vmi| &vmi.meta),
         Kind::Migration => observed
             .migrations
             .get(name)

@@ -72,7 +72,7 @@ mod tests {
         let (mut state, mut observed) = (ClusterState::default(), Observed::default());
         let (probed, managed) = (monotonic(), Managed::Endpoint);
         let began = probed + Duration::from_secs(30);
-        state.probes.asked = Some(probed);
+        state.probes.probed_at = Some(probed);
         state.drift.entry(managed.clone()).or_default().repaired = Some(began);
         let finding = Finding {
             due: true,
@@ -84,7 +84,7 @@ mod tests {
         let wait = defer(&cordon(), &observed, &mut state, true, began);
         assert_eq!(wait, Some(Duration::ZERO));
         assert_eq!(state.drift[&managed].repaired, None);
-        state.probes.asked = Some(began);
+        state.probes.probed_at = Some(began);
         assert_eq!(defer(&cordon(), &observed, &mut state, true, began), None);
     }
 

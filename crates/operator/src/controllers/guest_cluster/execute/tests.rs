@@ -188,7 +188,7 @@ async fn create_is_idempotent() {
     let (client, requests) = client(existing("ours"));
     let (done, state, outcome) = execute(&context(&client, Leader::Alone), vec![create()]).await;
     assert_eq!((done, outcome.unwrap()), (vec!["Create"], false));
-    assert!(state.taken.is_empty());
+    assert!(state.name_conflicts.is_empty());
     assert_eq!(methods(&requests), [Method::POST, Method::GET]);
 }
 

@@ -53,7 +53,7 @@ pub(super) async fn write_user_data(
     let secrets = if request.boot == FirstBoot::JoinWorker {
         ca = credentials.read_ca(CaKind::Kubernetes).await?;
         Secrets::Worker {
-            authority: ca.certificate(),
+            ca: ca.certificate(),
             token: &token,
         }
     } else {

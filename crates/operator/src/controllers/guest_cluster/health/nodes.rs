@@ -55,9 +55,9 @@ impl NotReadyNode {
         cluster: &NamespacedName,
         machine: &str,
     ) -> Self {
-        let vmi = observed.instances.get(machine).cloned().unwrap_or_default();
+        let vmi = observed.vmis.get(machine).cloned().unwrap_or_default();
         let object = stores
-            .instances
+            .vmis
             .get(&NamespacedName::new(&cluster.namespace, machine));
         let migration = object
             .as_ref()
@@ -201,7 +201,7 @@ mod tests {
         assert_eq!(pvcs(&observed, "m"), "a, b, c", "PVs cannot be listed");
         let volume = Volume {
             name: "pv-1".to_owned(),
-            reach: None,
+            affinity: None,
         };
         observed.volumes = Some([("a".to_owned(), volume)].into());
         observed.claims.entry("c".to_owned()).or_default().deleting = true;

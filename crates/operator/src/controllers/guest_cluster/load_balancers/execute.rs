@@ -24,7 +24,7 @@ pub(crate) async fn execute(
 ) -> Result<(), Error> {
     match action {
         LoadBalancerAction::SetBackend { machine, labels } => {
-            let vmi = objects.run.observed.instances.get(machine);
+            let vmi = objects.run.observed.vmis.get(machine);
             let pod = vmi.and_then(|vmi| vmi.launcher.as_ref());
             let pod = pod.ok_or_else(|| Error::Gone(format!("{machine} has no launcher Pod")))?;
             let patch = backend_patch(pod, labels, objects.run.now);

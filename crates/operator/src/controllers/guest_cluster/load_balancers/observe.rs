@@ -68,7 +68,7 @@ pub(crate) async fn observe(
     observed.open_node_ports = state
         .probe_backends(
             backends::candidates(scope.desired, observed),
-            &observed.instances,
+            &observed.vmis,
             monotonic(),
         )
         .await;

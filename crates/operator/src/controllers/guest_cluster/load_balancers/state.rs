@@ -60,7 +60,7 @@ impl State {
     pub(super) async fn probe_backends(
         &mut self,
         mut candidates: Vec<(&String, &Vmi, Vec<u16>)>,
-        instances: &BTreeMap<String, Vmi>,
+        vmis: &BTreeMap<String, Vmi>,
         now: Instant,
     ) -> BTreeMap<String, Vec<u16>> {
         let previous = std::mem::take(&mut self.warm_up);
@@ -97,7 +97,7 @@ impl State {
             let missing = ports.iter().filter(|port| !open.contains(port));
             closed.extend(missing.map(|port| (&vmi.meta.uid, *port)));
         }
-        let served = served_ports(instances, closed.iter().map(|(_, port)| *port).collect()).await;
+        let served = served_ports(vmis, closed.iter().map(|(_, port)| *port).collect()).await;
         for (uid, _) in closed.into_iter().filter(|(_, port)| served.contains(port)) {
             if let Some((since, deadline)) = self.warm_up.get_mut(uid) {
                 *deadline = (now + WARM_UP_TIMEOUT).min(*since + SLOW_PROXY_TIMEOUT);
@@ -108,7 +108,7 @@ impl State {
 }
 
 /// Returns those of `ports` that a current backend accepts. Backends of `Local` Services are asked first.
-async fn served_ports(instances: &BTreeMap<String, Vmi>, ports: BTreeSet<u16>) -> Vec<u16> {
+async fn served_ports(vmis: &BTreeMap<String, Vmi>, ports: BTreeSet<u16>) -> Vec<u16> {
     if ports.is_empty() {
         return Vec::new();
     }
@@ -117,7 +117,7 @@ async fn served_ports(instances: &BTreeMap<String, Vmi>, ports: BTreeSet<u16>) -
             .as_ref()
             .map_or(0, |pod| pod.backend_labels.len())
     };
-    let mut backends: Vec<_> = instances.values().filter(|vmi| labels(vmi) > 0).collect();
+    let mut backends: Vec<_> = vmis.values().filter(|vmi| labels(vmi) > 0).collect();
     backends.sort_by_key(|vmi| std::cmp::Reverse(labels(vmi)));
     backends.truncate(MAX_COMPARED_BACKENDS);
     let ports = Vec::from_iter(ports);

@@ -24,10 +24,7 @@ pub(super) async fn validate(
     let changed = CaKind::required(scope.desired).filter_map(|ca| {
         let name = ca.secret(cluster);
         let version = observed.secrets.get(&name)?.meta.resource_version.clone();
-        let is_cached = state
-            .authorities
-            .get(&name)
-            .is_some_and(|(v, _)| *v == version);
+        let is_cached = state.cas.get(&name).is_some_and(|(v, _)| *v == version);
         (!is_cached).then_some((ca, name, version))
     });
     let read = changed.map(|(ca, name, version)| async move {
@@ -44,7 +41,7 @@ pub(super) async fn validate(
                     .ca_expiries
                     .extend(expiry.map(|expiry| (name.clone(), expiry)));
                 state
-                    .authorities
+                    .cas
                     .insert(name, (version, validation_error(ca, &data)));
             }
             Err(Error::NoSecret(_)) => {}
@@ -52,12 +49,12 @@ pub(super) async fn validate(
         }
     }
     state
-        .authorities
+        .cas
         .retain(|name, _| observed.secrets.contains_key(name));
     let invalid = |(name, (_, problem)): (&String, &(String, Option<String>))| {
         problem.clone().map(|problem| (name.clone(), problem))
     };
-    state.authorities.iter().filter_map(invalid).collect()
+    state.cas.iter().filter_map(invalid).collect()
 }
 
 fn validation_error(ca: CaKind, data: &SecretData) -> Option<String> {

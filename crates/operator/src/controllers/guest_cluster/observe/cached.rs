@@ -136,7 +136,13 @@ fn persistent_volumes(
         let ours = |pvc: &&ClaimRef| disks.contains_key(&pvc.name) || sources.contains(&pvc.name);
         if let Some(pvc) = pvc.filter(ours) {
             let (name, reach) = (volume.name_any(), node_affinity(volume));
-            found.insert(pvc.name.clone(), Volume { name, reach });
+            found.insert(
+                pvc.name.clone(),
+                Volume {
+                    name,
+                    affinity: reach,
+                },
+            );
         }
         found
     };

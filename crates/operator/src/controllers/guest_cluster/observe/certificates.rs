@@ -52,7 +52,7 @@ fn read_certificate(presented: &guestcluster_pki::Certificate) -> Option<Certifi
         SubjectAltName::Ip(address) => address.to_string(),
     });
     Some(Certificate {
-        ends: Timestamp::from_second(presented.not_after()).ok()?,
+        not_after: Timestamp::from_second(presented.not_after()).ok()?,
         names: names.collect(),
     })
 }

@@ -25,7 +25,7 @@ const INITIAL_DELAY: Duration = Duration::from_secs(15);
 const READ_INTERVAL: Duration = Duration::from_secs(10);
 /// A read from a failed host hangs, and must not delay the failover. A later reconcile collects a read
 /// that takes longer than this.
-const PATIENCE: Duration = Duration::from_millis(2500);
+const TIMEOUT: Duration = Duration::from_millis(2500);
 
 /// Returns console lines by machine. A failed read keeps the previous lines.
 pub(super) async fn read_consoles(
@@ -37,7 +37,7 @@ pub(super) async fn read_consoles(
 ) -> BTreeMap<String, Vec<String>> {
     let time = monotonic();
     let booting: BTreeMap<&String, &Vmi> = observed
-        .instances
+        .vmis
         .iter()
         .filter(|(name, i)| {
             is_booting(observed, name, i) || may_still_warn(scope.desired, i, now())
@@ -46,14 +46,14 @@ pub(super) async fn read_consoles(
     state.consoles.retain(|machine, console| {
         booting
             .get(machine)
-            .is_some_and(|vmi| vmi.meta.uid == console.instance)
+            .is_some_and(|vmi| vmi.meta.uid == console.vmi)
     });
     for (machine, vmi) in &booting {
         state
             .consoles
             .entry((*machine).clone())
             .or_insert_with(|| Console {
-                instance: vmi.meta.uid.clone(),
+                vmi: vmi.meta.uid.clone(),
                 running_since: time,
                 read: None,
                 lines: Vec::new(),
@@ -69,23 +69,19 @@ pub(super) async fn read_consoles(
         .iter_mut()
         .filter_map(|(machine, console)| Some((pods.get(machine)?.last()?.name_any(), console)));
     let reads = &mut state.console_reads;
-    let running = running.filter(|(_, console)| !reads.contains_key(&console.instance));
+    let running = running.filter(|(_, console)| !reads.contains_key(&console.vmi));
     let mut due = next_reads(running, time);
     due.truncate(MAX_READS_PER_RECONCILE.saturating_sub(reads.len()));
     for (pod, console) in &mut due {
         console.read = Some(time);
         let api = infra.api(&scope.key.namespace);
         let read = read_console(api, infra.writer.clone(), pod.clone());
-        reads.insert(console.instance.clone(), tokio::spawn(read));
+        reads.insert(console.vmi.clone(), tokio::spawn(read));
     }
-    let deadline = if due.is_empty() {
-        time
-    } else {
-        time + PATIENCE
-    };
+    let deadline = if due.is_empty() { time } else { time + TIMEOUT };
     for (vmi, lines) in finished_reads(reads, deadline).await {
         let mut consoles = state.consoles.values_mut();
-        if let Some(console) = consoles.find(|console| console.instance == vmi) {
+        if let Some(console) = consoles.find(|console| console.vmi == vmi) {
             console.lines = lines;
         }
     }
@@ -127,7 +123,7 @@ impl Console {
 
 /// A machine joins before its `postKubeadmCommands` end, and may join before its console is read.
 fn may_still_warn(desired: &Desired, vmi: &Vmi, now: Timestamp) -> bool {
-    let age = vmi.placed.map(|placed| now.duration_since(placed));
+    let age = vmi.scheduled_at.map(|placed| now.duration_since(placed));
     let is_new = vmi.phase == "Running" && age.is_some_and(|age| age < POST_COMMANDS_PERIOD);
     let pool = vmi.meta.pool.as_ref().and_then(|pool| desired.pool(pool));
     let node = pool.filter(|_| is_new).map(|pool| pool.node.merged());
@@ -155,7 +151,7 @@ mod tests {
     fn reads_few_consoles_at_once_and_unread_first() {
         let start = monotonic();
         let console = |n| Console {
-            instance: String::new(),
+            vmi: String::new(),
             running_since: start,
             read: (n < 99).then_some(start),
             lines: Vec::new(),
@@ -179,7 +175,7 @@ mod tests {
         let calls = Writer::new("test", crate::writes::leader::API_TIMEOUT);
         let read = tokio::spawn(read_console(api, calls, "pod".to_owned()));
         let mut reads = ConsoleReads::from([("vmi".to_owned(), read)]);
-        assert_eq!(finished_reads(&mut reads, monotonic() + PATIENCE).await, []);
+        assert_eq!(finished_reads(&mut reads, monotonic() + TIMEOUT).await, []);
         tokio::time::sleep(Duration::from_secs(10)).await;
         let found = finished_reads(&mut reads, monotonic()).await;
         assert_eq!(found, [("vmi".to_owned(), vec!["line".to_owned()])]);
@@ -196,7 +192,7 @@ mod tests {
             let (desired, _) = Desired::parse_partial(&cluster, &Settings::default());
             let mut vmi = Vmi {
                 phase: "Running".to_owned(),
-                placed: Some(Timestamp::UNIX_EPOCH),
+                scheduled_at: Some(Timestamp::UNIX_EPOCH),
                 ..Vmi::default()
             };
             vmi.meta.pool = Some(names::CONTROL_PLANE_POOL.to_owned());

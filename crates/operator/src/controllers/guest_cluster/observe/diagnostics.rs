@@ -39,7 +39,7 @@ pub(super) async fn diagnose(
             autoscaler::diagnose(infra, scope.key, &observed.autoscaler).await;
         state.read = Some(monotonic());
     }
-    for vmi in observed.instances.values_mut() {
+    for vmi in observed.vmis.values_mut() {
         vmi.warning = state.warnings.get(&vmi.meta.uid).cloned();
     }
     for disk in observed.disks.values_mut() {
@@ -73,7 +73,7 @@ async fn read_diagnostics(
 ) {
     let is_waiting = observed.disks.values().any(|disk| !disk.is_populated())
         || observed
-            .instances
+            .vmis
             .values()
             .any(|vmi| pending(observed, vmi).is_some());
     if is_waiting {
@@ -91,7 +91,7 @@ async fn read_diagnostics(
         state.mtu = if scope.desired.network.mtu.verify {
             Box::pin(guests.api(&target).probe_mtu(observed)).await
         } else {
-            Probe::NotAsked
+            Probe::NotProbed
         };
         let has_flannel = scope.desired.cni == Cni::Flannel;
         match guests
@@ -116,7 +116,7 @@ fn pending<'a>(observed: &'a Observed, vmi: &'a Vmi) -> Option<&'a Meta> {
     }
     let mut migrations = observed.migrations.values();
     let migration =
-        migrations.find(|m| m.progress == Progress::Moves && m.meta.machine == vmi.meta.machine);
+        migrations.find(|m| m.progress == Progress::Running && m.meta.machine == vmi.meta.machine);
     migration.map(|migration| &migration.meta)
 }
 
@@ -131,7 +131,7 @@ fn warnings(observed: &Observed, events: &[Event]) -> BTreeMap<String, String> {
         });
         event?.message.clone()
     };
-    let vmis = observed.instances.iter().filter_map(|(name, vmi)| {
+    let vmis = observed.vmis.iter().filter_map(|(name, vmi)| {
         if vmi.pause == Some(Pause::StorageError) {
             let is_io_error = |event: &&Event| {
                 event.reason.as_deref() == Some("IOerror")
@@ -181,7 +181,7 @@ mod tests {
     #[test]
     fn a_paused_vmi_gets_the_event_that_names_its_volume() {
         let mut observed = Observed::default();
-        let vmi = observed.instances.entry("a".to_owned()).or_default();
+        let vmi = observed.vmis.entry("a".to_owned()).or_default();
         (vmi.meta.uid, vmi.phase) = ("1".to_owned(), "Running".to_owned());
         vmi.pause = Some(Pause::StorageError);
         let events = [
@@ -226,7 +226,7 @@ mod tests {
             name: name(),
             ..Launcher::default()
         });
-        observed.instances.insert(
+        observed.vmis.insert(
             name(),
             Vmi {
                 phase: phase.to_owned(),

@@ -30,15 +30,15 @@ pub(super) fn without_hosts(
 ) -> Infra {
     let key = scope.key;
     let mut pods = snapshots.pod_cidrs(stores);
-    pods.extend(&settings.infra_pod_ranges);
+    pods.extend(&settings.infra_pod_cidrs);
     let mut services = stores
-        .service_ranges
+        .service_cidrs
         .fold(BTreeSet::new(), |mut all, service_cidr| {
             let texts = service_cidr.spec.cidrs.iter();
             all.extend(texts.filter_map(|text| text.parse::<Cidr>().ok()));
             all
         });
-    services.extend(&settings.infra_service_ranges);
+    services.extend(&settings.infra_service_cidrs);
     let has_label = |namespace: &str, label: &str| {
         let namespace = stores.namespaces.get(&NamespacedName::new("", namespace));
         namespace.is_some_and(|namespace| infra_api::has_label(namespace.as_ref(), label))
@@ -58,8 +58,8 @@ pub(super) fn without_hosts(
         } else {
             Vec::new()
         },
-        pod_ranges: pods.into_iter().collect(),
-        service_ranges: services.into_iter().collect(),
+        pod_cidrs: pods.into_iter().collect(),
+        service_cidrs: services.into_iter().collect(),
         kubevirt: stores.kubevirts.fold(None, |found, kubevirt| {
             found.or_else(|| kubevirt.status.as_ref()?.observed_kube_virt_version.clone())
         }),
@@ -75,7 +75,9 @@ pub(super) fn without_hosts(
         quotas: quotas(stores, &key.namespace),
         hosts: Vec::new(),
         usage: Usage::default(),
-        emptied: maintenance::draining_hosts(stores.maintenances.all().iter().map(AsRef::as_ref)),
+        draining_hosts: maintenance::draining_hosts(
+            stores.maintenances.all().iter().map(AsRef::as_ref),
+        ),
         drains: BTreeMap::new(),
         forced: forced_hosts(stores, scope),
         evictions: drains::eviction_rules(stores),
@@ -92,7 +94,7 @@ pub(crate) fn add_hosts(
     snapshots: &HostSnapshots,
     scope: &Scope<'_>,
 ) -> Loan {
-    infra.holdings = allocations(stores, scope.key, &scope.desired.identity.uid);
+    infra.allocations = allocations(stores, scope.key, &scope.desired.identity.uid);
     snapshots.lend(stores, infra)
 }
 

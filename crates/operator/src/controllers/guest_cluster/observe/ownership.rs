@@ -22,7 +22,7 @@ pub(crate) async fn probe_orphaned(
     observed: &Observed,
 ) -> Probe<bool> {
     let identity = &scope.desired.identity;
-    let mut result = Probe::NotAsked;
+    let mut result = Probe::NotProbed;
     if !identity.deleting {
         return result;
     }

@@ -78,7 +78,7 @@ pub(super) async fn probe(
         }
         let (etcd, quorum_lost) = etcd.unwrap_or_else(|_| (no_response(), false));
         probes.readyz = readyz;
-        probes.asked = Some(time);
+        probes.probed_at = Some(time);
         probes.duration = monotonic().saturating_duration_since(time);
         probes.init_finished = finished.unwrap_or(init_finished);
         // The endpoint probe is meaningless if the guest itself is unreachable.
@@ -102,7 +102,7 @@ fn report(state: &ClusterState, observed: &mut Observed, initialised: bool, time
     observed.init_unfinished = !initialised && !probes.init_finished;
     let result = probes.guest.answer.clone();
     observed.guest = match result {
-        Probe::Unreachable(_) if !should_respond => Probe::NotAsked,
+        Probe::Unreachable(_) if !should_respond => Probe::NotProbed,
         result => result,
     };
     observed.etcd = probes.etcd.answer.clone();
@@ -165,7 +165,7 @@ fn has_ready_control_plane(observed: &Observed) -> bool {
 
 /// Returns whether to probe again. Failures back off, because each costs a timeout.
 fn is_due(probes: &Probes, initialised: bool, settled: bool, time: Instant) -> bool {
-    let Some(probed_at) = probes.asked else {
+    let Some(probed_at) = probes.probed_at else {
         return true;
     };
     let failures = probes.guest.failures;

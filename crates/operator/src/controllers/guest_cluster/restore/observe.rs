@@ -25,7 +25,7 @@ pub(crate) async fn snapshot_server(
         .as_ref()
         .and_then(|status| status.restore.as_ref());
     let Some(restore) = restore.filter(|restore| restore.phase.needs_snapshot()) else {
-        return Probe::NotAsked;
+        return Probe::NotProbed;
     };
     let state = Box::pin(read_snapshot_server(infra, scope, observed, restore)).await;
     state.map_or_else(|error| Probe::Unreachable(error.explain()), Probe::Known)

@@ -24,7 +24,7 @@ pub struct Probes {
     /// `kubeadm init` has finished.
     pub init_finished: bool,
     /// Time of the last probe.
-    pub asked: Option<Instant>,
+    pub probed_at: Option<Instant>,
     /// How long it took.
     pub duration: Duration,
     /// How long the guest API probes take.
@@ -47,7 +47,7 @@ impl Probes {
 
     /// Makes the next probe due if the last one began before `time`, and returns whether it did.
     pub(crate) fn expire_before(&mut self, time: Instant) -> bool {
-        self.asked.take_if(|asked| *asked < time).is_some()
+        self.probed_at.take_if(|asked| *asked < time).is_some()
     }
 
     /// Returns whether any probe is masking a recent failure.
@@ -75,7 +75,7 @@ pub struct ProbeState<T> {
 impl<T> Default for ProbeState<T> {
     fn default() -> Self {
         Self {
-            answer: Probe::NotAsked,
+            answer: Probe::NotProbed,
             failures: 0,
         }
     }

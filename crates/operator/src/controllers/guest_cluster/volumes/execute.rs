@@ -25,7 +25,7 @@ pub(crate) async fn repair_attachment(
     match mismatch {
         Mismatch::Stale(attachment) => {
             // The driver would unplug a volume that only a stale cache has missed.
-            let vmis = &objects.run.observed.instances;
+            let vmis = &objects.run.observed.vmis;
             if vmis.contains_key(&attachment.node) {
                 ensure_lacks(objects, &attachment.node, &attachment.volume).await?;
             }

@@ -230,7 +230,7 @@ mod tests {
             async { Ok::<_, Infallible>(Response::new(Body::from(list.into_bytes()))) }
         });
         let guest = GuestApi {
-            way: Connection::Client(Client::new(service, "default")),
+            connection: Connection::Client(Client::new(service, "default")),
             calls: &Writer::new("test", Duration::from_secs(60)),
         };
         let found = list(&guest, 2, &|name| name.starts_with("prod-")).await;

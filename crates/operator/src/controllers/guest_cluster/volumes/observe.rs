@@ -83,7 +83,7 @@ fn object<K: Resource>(store: &Store<K>, name: &NamespacedName, uid: &str) -> Op
     let live = store.get(name)?;
     (live.labels().get(labels::CLUSTER_UID)? == uid).then(|| CsiObject {
         meta: convert::meta(live.as_ref()),
-        render: live.annotations().get(RENDER).cloned(),
+        manifest_digest: live.annotations().get(RENDER).cloned(),
     })
 }
 

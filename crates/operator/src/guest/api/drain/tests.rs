@@ -95,7 +95,7 @@ async fn hanging_dry_runs_leave_time_for_the_evictions() {
         std::future::pending::<http::Result<http::Response<Body>>>()
     });
     let api = GuestApi {
-        way: crate::guest::api::Connection::Client(Client::new(service, "default")),
+        connection: crate::guest::api::Connection::Client(Client::new(service, "default")),
         calls: &Writer::new("test", Duration::from_secs(60)),
     };
     let pods = [GuestPod {

@@ -29,7 +29,7 @@ pub(super) struct Write {
     pub collection: String,
     pub change: Change,
     /// After how many seconds the component gives up, if before the API server does.
-    pub patience: Option<u64>,
+    pub timeout: Option<u64>,
 }
 
 pub(super) enum Change {
@@ -52,7 +52,7 @@ impl Write {
             groups: &[],
             collection: collection.to_owned(),
             change,
-            patience: None,
+            timeout: None,
         }
     }
 
@@ -68,7 +68,7 @@ impl Write {
     }
 
     const fn within(mut self, seconds: u64) -> Self {
-        self.patience = Some(seconds);
+        self.timeout = Some(seconds);
         self
     }
 }

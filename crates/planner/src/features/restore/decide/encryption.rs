@@ -46,8 +46,8 @@ impl Restore<'_> {
         let serial = keys.serial.saturating_add(keys.other.is_none().into());
         let name = CaKind::EncryptionKey.secret(cluster);
         let metadata = manifests::secret_metadata(desired, &name, secret_purpose::AUTHORITY);
-        (!context.observed.taken.contains_key(&name)).then(|| Action::MintAuthority {
-            authority: CaKind::EncryptionKey,
+        (!context.observed.name_conflicts.contains_key(&name)).then(|| Action::MintAuthority {
+            ca: CaKind::EncryptionKey,
             metadata: rotation::label(Keys { serial, ..keys }, metadata),
         })
     }

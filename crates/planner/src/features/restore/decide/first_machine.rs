@@ -23,12 +23,12 @@ use crate::model::observed::Observed;
 pub(crate) fn leave_forced_hosts(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     let (observed, restore) = (context.unfiltered, context.previous.restore.iter());
     for name in restore.flat_map(early_machines) {
-        if let Some(vmi) = observed.instances.get(name)
+        if let Some(vmi) = observed.vmis.get(name)
             && !context.runs(Activity::Restore)
             && !vmi.meta.deleting
             && (vmi.host.as_ref()).is_some_and(|host| observed.infra.forced.contains(host))
         {
-            plan.delete(Kind::Instance, name, &vmi.meta, "forced host drain");
+            plan.delete(Kind::Vmi, name, &vmi.meta, "forced host drain");
             return Flow::Stop;
         }
     }
@@ -39,7 +39,7 @@ pub(crate) fn leave_forced_hosts(context: &Context<'_>, plan: &mut PlanBuilder) 
 pub(super) fn undeleted(observed: &Observed, status: &RestoreStatus) -> Vec<String> {
     let exists = |name: &&String| {
         observed.vms.contains_key(*name)
-            || observed.instances.contains_key(*name)
+            || observed.vmis.contains_key(*name)
             || !cleanup::leftovers(observed, name).is_empty()
     };
     let machines = status.discarded_machines.iter();

@@ -46,18 +46,18 @@ impl Restore<'_> {
         let observed = self.context.unfiltered;
         let may_run = |name: &&String| {
             let vm = observed.vms.get(*name);
-            observed.instances.contains_key(*name)
+            observed.vmis.contains_key(*name)
                 || vm.is_some_and(|vm| vm.ready || vm.run_strategy.as_deref() != Some(HALTED))
         };
         let Some(name) = machines.iter().find(may_run) else {
             return true;
         };
-        let vmi = observed.instances.get(name);
+        let vmi = observed.vmis.get(name);
         if let Some(vmi) =
             vmi.filter(|_| !observed.vms.contains_key(name) && !self.plan.has_disruption())
         {
             self.plan
-                .delete(Kind::Instance, name, &vmi.meta, "its VM is gone");
+                .delete(Kind::Vmi, name, &vmi.meta, "its VM is gone");
         }
         let is_dead = |host: &&String| {
             !observed
@@ -87,9 +87,9 @@ impl Restore<'_> {
                 .get(name)
                 .map(|vm| (Kind::VirtualMachine, name, &vm.meta));
             let vmi = observed
-                .instances
+                .vmis
                 .get(name)
-                .map(|vmi| (Kind::Instance, name, &vmi.meta));
+                .map(|vmi| (Kind::Vmi, name, &vmi.meta));
             let objects = vm
                 .or(vmi)
                 .map_or_else(|| cleanup::leftovers(observed, name), |object| vec![object]);

@@ -29,7 +29,7 @@ impl Restore<'_> {
             self.context.observed,
             self.server_name(),
         );
-        if let Some(owner) = observed.taken.get(&name) {
+        if let Some(owner) = observed.name_conflicts.get(&name) {
             return Err(format!("the name {name} is taken by {owner}"));
         }
         let mut detail = None;
@@ -55,7 +55,7 @@ impl Restore<'_> {
             Probe::Known(SnapshotServer::Starting(Some(cause))) | Probe::Unreachable(cause) => {
                 detail = Some(format!(": {cause}"));
             }
-            Probe::Known(SnapshotServer::Starting(None)) | Probe::NotAsked => {}
+            Probe::Known(SnapshotServer::Starting(None)) | Probe::NotProbed => {}
         }
         let work = match (
             &self.status.request.machine,
@@ -116,7 +116,7 @@ impl Restore<'_> {
         let member_url = request.machine.as_ref().and_then(|name| {
             let address = match context.unfiltered.services.get(name) {
                 Some(service) => &service.cluster_ip,
-                None => &context.unfiltered.instances.get(name)?.address,
+                None => &context.unfiltered.vmis.get(name)?.address,
             };
             Some(format!("https://{}:2379", address.as_ref()?))
         });

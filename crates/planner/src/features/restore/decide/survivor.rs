@@ -53,12 +53,12 @@ impl Restore<'_> {
             let secret = VersionedRef::new(Kind::Secret, &secret, &user_data.meta);
             self.push(RestoreAction::RequestDatabase(name.clone(), secret));
         } else if let Some(vmi) = observed
-            .instances
+            .vmis
             .get(name)
             .filter(|vmi| vmi.meta.uid == *instance)
         {
             let reason = "its etcd does not answer, so it restarts to send its database";
-            self.plan.delete(Kind::Instance, name, &vmi.meta, reason);
+            self.plan.delete(Kind::Vmi, name, &vmi.meta, reason);
         }
     }
 

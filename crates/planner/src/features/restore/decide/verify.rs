@@ -168,7 +168,7 @@ impl Restore<'_> {
         let mut released = replaced.to_vec();
         released.extend(self.status.first_machine.clone());
         for held in infra
-            .holdings
+            .allocations
             .extract_if(.., |held| released.contains(&held.machine))
         {
             infra.usage.release(&held);

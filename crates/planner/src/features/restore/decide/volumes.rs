@@ -191,7 +191,7 @@ impl<'a> Restore<'a> {
         }
         // A user may have started any machine since, and it would attach the volumes.
         let listed = [&**workers, &status.replaced_machines].concat();
-        let running = self.context.unfiltered.instances.keys().cloned();
+        let running = self.context.unfiltered.vmis.keys().cloned();
         self.set_run_strategy_of(&listed, HALTED);
         if self.are_off(&listed.into_iter().chain(running).collect::<Vec<_>>()) {
             let waits: Vec<_> = pending.iter().map(|one| self.switch(one, data)).collect();

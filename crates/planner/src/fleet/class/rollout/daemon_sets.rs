@@ -49,7 +49,7 @@ impl DaemonSetProgress {
 /// Completes "DaemonSet NAME …", unless it has rolled out.
 pub(super) fn problem(read: Option<&Probe<Option<DaemonSetProgress>>>) -> Option<String> {
     Some(match read {
-        None | Some(Probe::NotAsked) => "has not been read".to_owned(),
+        None | Some(Probe::NotProbed) => "has not been read".to_owned(),
         Some(Probe::Unreachable(error)) => format!("cannot be read ({error})"),
         Some(Probe::Known(None)) => "does not exist".to_owned(),
         Some(Probe::Known(Some(set))) if set.updated.min(set.available) < set.desired => format!(

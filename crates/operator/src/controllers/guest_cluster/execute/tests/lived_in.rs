@@ -258,7 +258,7 @@ async fn a_finalizer_is_named_or_holds_up_nothing() {
     )
     .await;
     let api = GuestApi {
-        way: Connection::Client(guest.server.admin()),
+        connection: Connection::Client(guest.server.admin()),
         calls: &Writer::new("test", Duration::from_secs(60)),
     };
     let Probe::Known(state) = api.probe(&[].into(), &NodeFilter::all()).await else {

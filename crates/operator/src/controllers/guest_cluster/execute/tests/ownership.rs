@@ -25,7 +25,7 @@ async fn sets_owner_only_for_live_cluster(#[case] metadata: Value, #[case] patch
 #[rstest]
 #[case::owned(service("ours"), Probe::Known(false))]
 #[case::orphaned(json!({ "metadata": {} }), Probe::Known(true))]
-#[case::other_controller(service("theirs"), Probe::NotAsked)]
+#[case::other_controller(service("theirs"), Probe::NotProbed)]
 #[tokio::test]
 async fn detects_orphaning_past_the_cache(#[case] live: Value, #[case] expected: Probe<bool>) {
     let (client, _) = client(move |_| (StatusCode::OK, live.clone()));

@@ -31,7 +31,7 @@ async fn updates_address_without_probing(#[case] paused: bool, #[case] expected:
         ..Vmi::default()
     };
     let mut observed = Observed::default();
-    observed.instances.insert(name(), vmi);
+    observed.vmis.insert(name(), vmi);
     observed.slices.insert(name(), Slice::default());
     observed.services.insert(
         name(),
@@ -64,7 +64,7 @@ async fn removing_a_member_drops_connections_to_its_guest() {
     for cluster in [key.clone(), NamespacedName::new("n", "other")] {
         let target = ClientKey {
             cluster,
-            authority: CaKind::Kubernetes,
+            ca: CaKind::Kubernetes,
             secret_version: String::new(),
             url: "https://127.0.0.1:1".to_owned(),
             server_name: None,

@@ -45,7 +45,7 @@ impl Requests {
 
     fn guest(&self) -> Option<GuestApi<'_>> {
         Some(GuestApi {
-            way: Connection::Door(&self.clients, self.api.as_ref()?),
+            connection: Connection::Cached(&self.clients, self.api.as_ref()?),
             calls: &self.calls,
         })
     }
@@ -53,14 +53,14 @@ impl Requests {
     pub async fn api(&self) -> (Probe<Guest>, Option<Duration>) {
         match self.guest() {
             Some(guest) => guest.timed_probe(&self.tokens, &self.nodes).await,
-            None => (Probe::NotAsked, None),
+            None => (Probe::NotProbed, None),
         }
     }
 
     /// Dials the address that users and workers use. All other probes bypass the load balancer.
     pub async fn endpoint(&self) -> Probe<()> {
         let Some(target) = &self.endpoint else {
-            return Probe::NotAsked;
+            return Probe::NotProbed;
         };
         match self.clients.check_endpoint(target).await {
             Ok(()) => Probe::Known(()),

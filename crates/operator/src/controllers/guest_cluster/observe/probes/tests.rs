@@ -12,7 +12,7 @@ use super::*;
 
 fn probes(probed_at: Instant, failures: u32) -> Probes {
     let mut probes = Probes {
-        asked: Some(probed_at),
+        probed_at: Some(probed_at),
         ..Probes::default()
     };
     probes.guest.failures = failures;

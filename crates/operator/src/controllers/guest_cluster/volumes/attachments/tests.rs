@@ -60,7 +60,7 @@ async fn restored_guest(client: &Client) -> (Observed, GuestClusterStatus) {
     guest.nodes.entry("m".to_owned()).or_default().ready = true;
     observed.guest = Probe::Known(guest);
     observed.vms.entry("m".to_owned()).or_default();
-    let vmi = observed.instances.entry("m".to_owned()).or_default();
+    let vmi = observed.vmis.entry("m".to_owned()).or_default();
     vmi.phase = "Running".to_owned();
     vmi.hotplugged = ["renamed", "mounted", "unused"].map(str::to_owned).into();
     for volume in ["lost", "renamed", "mounted", "unused"] {
@@ -82,7 +82,7 @@ async fn repairs_only_lasting_and_unchanged_differences() {
     let (observed, status) = restored_guest(&client).await;
     let calls = &Writer::new("test", Duration::from_secs(60));
     let guest = GuestApi {
-        way: Connection::Client(client.clone()),
+        connection: Connection::Client(client.clone()),
         calls,
     };
     let (mut check, start) = (AttachmentCheck::default(), monotonic());
@@ -104,7 +104,7 @@ async fn repairs_only_lasting_and_unchanged_differences() {
         Err::<http::Response<kube::client::Body>, _>(std::io::Error::other("down"))
     });
     let down = GuestApi {
-        way: Connection::Client(Client::new(failing, "n")),
+        connection: Connection::Client(Client::new(failing, "n")),
         calls,
     };
     assert_eq!(after(&down, 2).await, []);

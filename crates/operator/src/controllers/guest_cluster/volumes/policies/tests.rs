@@ -70,7 +70,7 @@ async fn reads_the_policies_of_the_drivers_volumes() {
     // The server does not serve VolumeSnapshotContents.
     observed.csi.snapshots = Some([("s".to_owned(), Snapshot::default())].into());
     let guest = GuestApi {
-        way: Connection::Client(client),
+        connection: Connection::Client(client),
         calls: &Writer::new("test", Duration::from_secs(60)),
     };
     let expected = [("deleted", Delete), ("shared", Retain)];
@@ -92,7 +92,7 @@ async fn the_read_at_deletion_outlasts_a_brief_failure() {
             std::future::ready(response.body(kube::client::Body::from(body)))
         });
         let guest = GuestApi {
-            way: Connection::Client(kube::Client::new(service, "default")),
+            connection: Connection::Client(kube::Client::new(service, "default")),
             calls: &Writer::new("test", Duration::from_secs(60)),
         };
         let found = read_last(&guest, &Observed::default(), is_last).await;

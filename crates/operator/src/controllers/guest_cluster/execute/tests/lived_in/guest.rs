@@ -82,7 +82,7 @@ impl Guest {
 
     fn api<'a>(&self, calls: &'a Writer) -> GuestApi<'a> {
         GuestApi {
-            way: Connection::Client(self.server.admin()),
+            connection: Connection::Client(self.server.admin()),
             calls,
         }
     }
