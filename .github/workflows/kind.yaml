@@ -39,7 +39,7 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version: "1.26"
-          cache-dependency-path: hack/tools/*/go.sum
+          cache-dependency-path: tests/tools/*/go.sum
       - uses: azure/setup-helm@v4
       - run: cargo xtask dist
       - run: cargo xtask image

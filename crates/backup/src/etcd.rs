@@ -7,7 +7,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use guestcluster_api::release::Release;
-use guestcluster_foreign::etcd as gateway;
+use guestcluster_external_apis::etcd as gateway;
 use http::Method;
 use ring::digest::SHA256_OUTPUT_LEN;
 use serde::Deserialize;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use guestcluster_api::names::secrets;
-use guestcluster_foreign::etcd::integer;
+use guestcluster_external_apis::etcd::integer;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

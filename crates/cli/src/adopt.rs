@@ -6,9 +6,9 @@ mod text;
 
 use anyhow::{anyhow, bail};
 use clap::{Args, ValueEnum};
-use guestcluster_bridge::adopt::observed::{Kind, Observed};
-use guestcluster_bridge::adopt::plan::Goal;
-use guestcluster_bridge::adopt::{Adoption, adopt, current_phase};
+use guestcluster_cluster_api::adopt::observed::{Kind, Observed};
+use guestcluster_cluster_api::adopt::plan::Goal;
+use guestcluster_cluster_api::adopt::{Adoption, adopt, current_phase};
 use kube::Client;
 use serde_json::{Value, json};
 

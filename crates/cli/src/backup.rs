@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 use guestcluster_api::backup::{BackupPhase, GuestClusterBackup, GuestClusterBackupSpec};
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::model::desired::InForce;
-use guestcluster_shell::error::is_absent;
+use guestcluster_runtime::error::is_absent;
 use kube::api::PostParams;
 use kube::{Api, ResourceExt};
 

@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use guestcluster_shell::clock::now;
+use guestcluster_runtime::clock::now;
 
 use crate::connection::Connection;
 use crate::guests::object_name;

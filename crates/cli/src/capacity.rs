@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use guestcluster_operator::snapshot::Snapshot;
 use guestcluster_planner::model::desired::{Desired, InForce, Settings};
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::store::NamespacedName;
 use kube::{Api, Client};
 
 use crate::connection::{Connection, list, server_error};

@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, ValueEnum};
-use guestcluster_bridge::capi::{CORE, INFRASTRUCTURE};
-use guestcluster_foreign::capk::KubevirtCluster;
-use guestcluster_foreign::capk::contract::{CAPK_LEASE, LABEL, active_holder, declare_v1beta2};
-use guestcluster_shell::clock::now;
+use guestcluster_cluster_api::capi::{CORE, INFRASTRUCTURE};
+use guestcluster_external_apis::capk::KubevirtCluster;
+use guestcluster_external_apis::capk::contract::{
+    CAPK_LEASE, LABEL, active_holder, declare_v1beta2,
+};
+use guestcluster_runtime::clock::now;
 use kube::api::{DynamicObject, ListParams, Patch, PatchParams, PostParams};
 use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};

@@ -8,7 +8,7 @@ use clap::Args;
 use guestcluster_operator::snapshot;
 use guestcluster_planner::facts::machines::machines;
 use guestcluster_planner::model::desired::{Desired, Settings};
-use guestcluster_shell::clock::now;
+use guestcluster_runtime::clock::now;
 
 use crate::connection::Connection;
 use crate::guests::{self, if_permitted, object_name};

@@ -19,7 +19,7 @@ use guestcluster_pki::{
     Validity,
 };
 use guestcluster_planner::model::desired::Identity;
-use guestcluster_shell::clock::now;
+use guestcluster_runtime::clock::now;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::{Api, ResourceExt};

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use guestcluster_api::spec::GuestCluster;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::store::NamespacedName;
 use serde_json::Value;
 
 use crate::guests::object_name;

@@ -6,8 +6,8 @@ mod table;
 
 use clap::{Args, ValueEnum};
 use guestcluster_api::labels;
-use guestcluster_foreign::core::{HostNode, LauncherPod};
-use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
+use guestcluster_external_apis::core::{HostNode, LauncherPod};
+use guestcluster_external_apis::kubevirt::{VirtualMachine, VirtualMachineInstance};
 use guestcluster_planner::facts::inventory::{self, Objects};
 use kube::{Api, Client, ResourceExt};
 

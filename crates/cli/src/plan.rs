@@ -19,8 +19,8 @@ use guestcluster_planner::fleet::preview::{Change, preview};
 use guestcluster_planner::model::desired::{Desired, InForce, Settings};
 use guestcluster_planner::model::n_plus_one::Fleet;
 use guestcluster_planner::model::observed::Observed;
-use guestcluster_shell::clock::now;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::clock::now;
+use guestcluster_runtime::store::NamespacedName;
 use kube::Client;
 
 use crate::connection::Connection;

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use guestcluster_api::labels;
-use guestcluster_foreign::kubevirt::VirtualMachineInstance;
+use guestcluster_external_apis::kubevirt::VirtualMachineInstance;
 use k8s_openapi::api::core::v1::Node;
 use kube::core::Request;
 use kube::{Api, Resource, ResourceExt};

@@ -4,7 +4,7 @@ pub(crate) mod storage;
 
 use guestcluster_planner::model::desired::Settings;
 use guestcluster_planner::model::pod_ids::PodIds;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::store::NamespacedName;
 use kube::ResourceExt;
 
 use crate::cache::stores::Stores;

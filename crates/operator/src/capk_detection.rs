@@ -6,8 +6,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use guestcluster_foreign::capk::contract::{CAPK_LEASE, active_holder};
-use guestcluster_shell::clock::now;
+use guestcluster_external_apis::capk::contract::{CAPK_LEASE, active_holder};
+use guestcluster_runtime::clock::now;
 use k8s_openapi::api::coordination::v1::Lease;
 
 use kube::api::ListParams;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use guestcluster_shell::error::{Class, Classify, Error as CallError};
+use guestcluster_runtime::error::{Class, Classify, Error as CallError};
 
 /// Why a reconcile ended early. Messages never carry key material.
 #[derive(Debug, thiserror::Error)]

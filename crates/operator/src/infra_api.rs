@@ -5,8 +5,8 @@ pub(crate) mod console;
 
 use std::collections::BTreeMap;
 
-use guestcluster_shell::apply::{Object, Writer};
-use guestcluster_shell::error::Error;
+use guestcluster_runtime::apply::{Object, Writer};
+use guestcluster_runtime::error::Error;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::{Api, Client, Resource, ResourceExt};

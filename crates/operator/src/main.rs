@@ -6,7 +6,7 @@ use clap::Parser;
 use guestcluster_operator::controllers::backup::subcommands;
 use guestcluster_operator::startup::args::{Args, LogFormat};
 use guestcluster_operator::startup::run;
-use guestcluster_shell::telemetry::{self, Format};
+use guestcluster_runtime::telemetry::{self, Format};
 use tracing::error;
 
 /// With large caches, glibc's allocator takes a third of an idle operator's CPU.

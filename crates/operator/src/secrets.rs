@@ -4,7 +4,7 @@ pub(crate) mod body;
 pub(crate) mod key_pool;
 
 use guestcluster_pki::SecretData;
-use guestcluster_shell::apply::Writer;
+use guestcluster_runtime::apply::Writer;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client};
 

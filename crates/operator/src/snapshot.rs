@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use guestcluster_api::labels;
 use guestcluster_api::spec::GuestCluster;
-use guestcluster_bridge::capi::MACHINE_NAME;
 use guestcluster_capacity::{Host, Usage};
+use guestcluster_cluster_api::capi::MACHINE_NAME;
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::n_plus_one::{Fleet, FleetView};
 use guestcluster_planner::model::observed::Observed;
 use guestcluster_planner::model::revision::put_in_force;
-use guestcluster_shell::error::is_absent;
-use guestcluster_shell::queue::Queue;
-use guestcluster_shell::store::{NamespacedName, Store, Watch};
+use guestcluster_runtime::error::is_absent;
+use guestcluster_runtime::queue::Queue;
+use guestcluster_runtime::store::{NamespacedName, Store, Watch};
 use kube::{Api, Client};
 
 use crate::cache::capi_machines::{Caches, CapiMachines};

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use guestcluster_shell::apply::Writer;
-use guestcluster_shell::clock::{Instant, monotonic};
-use guestcluster_shell::error::Error as CallError;
+use guestcluster_runtime::apply::Writer;
+use guestcluster_runtime::clock::{Instant, monotonic};
+use guestcluster_runtime::error::Error as CallError;
 use k8s_openapi::api::core::v1::Event;
 use kube::api::ListParams;
 use kube::{Api, Client};

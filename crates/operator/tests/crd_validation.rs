@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_envtest::{Server, tools};
-use guestcluster_shell::apply::Writer;
+use guestcluster_runtime::apply::Writer;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, CustomResourceExt};

@@ -8,9 +8,9 @@ use std::time::Duration;
 use guestcluster_envtest::{Server, tools};
 use guestcluster_operator::guest::api::{Connection, GuestApi, NodeFilter};
 use guestcluster_planner::model::observed::{Guest as State, GuestPod};
-use guestcluster_shell::apply::Writer;
-use guestcluster_shell::clock::now;
-use guestcluster_shell::kubeconfig;
+use guestcluster_runtime::apply::Writer;
+use guestcluster_runtime::clock::now;
+use guestcluster_runtime::kubeconfig;
 use kube::Client;
 use serde_json::{Value, json};
 

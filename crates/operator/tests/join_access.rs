@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use guestcluster_envtest::{Server, tools};
 use guestcluster_operator::guest::api::{Connection, GuestApi};
-use guestcluster_shell::apply::Writer;
+use guestcluster_runtime::apply::Writer;
 use k8s_openapi::api::authorization::v1::SubjectAccessReview;
 use k8s_openapi::api::rbac::v1::RoleBinding;
 use kube::Api;

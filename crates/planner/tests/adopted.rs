@@ -8,8 +8,8 @@ use guestcluster_api::spec::EndpointType;
 use guestcluster_planner::facts::machines::recorded;
 use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::observed::Probe;
-use guestcluster_testkit::build::{ClusterBuilder, cluster};
-use guestcluster_testkit::world::{ReconcileFault, Step, World};
+use guestcluster_simulator::build::{ClusterBuilder, cluster};
+use guestcluster_simulator::world::{ReconcileFault, Step, World};
 
 const MAX_TICKS: u32 = 2400;
 
@@ -103,7 +103,7 @@ fn scales_adopted_control_plane_up() {
 #[test]
 fn scale_down_removes_adopted_machines_first() {
     let mut world = adopted(prod());
-    world.infra_mut().hosts = guestcluster_testkit::build::guest_infra(6).hosts;
+    world.infra_mut().hosts = guestcluster_simulator::build::guest_infra(6).hosts;
     world.step(Step::Scale(5));
     settle(&mut world);
     world.step(Step::Scale(3));

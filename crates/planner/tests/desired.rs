@@ -4,7 +4,7 @@ use guestcluster_api::labels::Role;
 use guestcluster_api::spec::{Device, DeviceKind, Profile, Rollout, Taint};
 use guestcluster_capacity::Quantity;
 use guestcluster_planner::model::desired::{Desired, Settings};
-use guestcluster_testkit::build::{ClusterBuilder, cluster, start};
+use guestcluster_simulator::build::{ClusterBuilder, cluster, start};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;

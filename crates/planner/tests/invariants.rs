@@ -10,9 +10,9 @@ use guestcluster_api::labels::Role;
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::spec::{RotationStep, Topology};
 use guestcluster_planner::model::observed::Progress;
-use guestcluster_testkit::build::{ClusterBuilder, cluster};
-use guestcluster_testkit::pairs;
-use guestcluster_testkit::world::{Fault, ReconcileFault, RestoreKind, Step, World};
+use guestcluster_simulator::build::{ClusterBuilder, cluster};
+use guestcluster_simulator::pairs;
+use guestcluster_simulator::world::{Fault, ReconcileFault, RestoreKind, Step, World};
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::strategy::ValueTree;
@@ -100,7 +100,7 @@ fn operation() -> impl Strategy<Value = Step> {
     prop_oneof![
         6 => select(simple),
         8 => (select(SWITCHES.to_vec()), on()).prop_map(|(step, is_on)| step(is_on)),
-        3 => (select(guestcluster_testkit::world::Feature::ALL), on()).prop_map(|(feature, is_on)| Step::Switch(feature, is_on)),
+        3 => (select(guestcluster_simulator::world::Feature::ALL), on()).prop_map(|(feature, is_on)| Step::Switch(feature, is_on)),
         1 => (role(), any::<bool>()).prop_map(|(role, is_on)| Step::Replace(role, is_on)),
         1 => (role(), any::<bool>()).prop_map(|(role, is_on)| Step::Restart(role, is_on)),
         1 => select(rotations).prop_map(Step::Rotate),

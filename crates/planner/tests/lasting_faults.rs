@@ -4,9 +4,9 @@
 
 use guestcluster_api::conditions::ConditionType::{Reconciling, Stalled};
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::pairs::settle;
-use guestcluster_testkit::world::{Fault, RestoreKind, Step, World};
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::pairs::settle;
+use guestcluster_simulator::world::{Fault, RestoreKind, Step, World};
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 

@@ -14,7 +14,7 @@ use guestcluster_planner::fleet::maintenance::{
     Action, EvictionStatus, HostedMachine, Node, Observed, Plan, Request, draining_hosts, plan,
 };
 use guestcluster_planner::model::n_plus_one::Feasibility;
-use guestcluster_testkit::build::start;
+use guestcluster_simulator::build::start;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;

@@ -8,9 +8,9 @@
 
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::spec::RotationStep;
-use guestcluster_testkit::build::{cluster, guest_infra};
-use guestcluster_testkit::model::{Bounds, explore};
-use guestcluster_testkit::world::{Step, Transition, World};
+use guestcluster_simulator::build::{cluster, guest_infra};
+use guestcluster_simulator::model::{Bounds, explore};
+use guestcluster_simulator::world::{Step, Transition, World};
 
 /// Returns a settled control plane in single-step mode.
 fn settled(machines: i32, hosts: u32) -> World {

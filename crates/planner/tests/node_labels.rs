@@ -9,8 +9,8 @@ use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::observed::{GuestNode, Observed, Probe};
 use guestcluster_planner::plan::plan;
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::World;
 
 const NODE: &str = "prod-cp-2";
 

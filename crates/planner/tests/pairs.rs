@@ -1,4 +1,4 @@
-//! Crosses every operation with every other one. See `guestcluster_testkit::pairs`.
+//! Crosses every operation with every other one. See `guestcluster_simulator::pairs`.
 //!
 //! `GUESTCLUSTER_PAIR="Hibernate Revoke"` runs one pair, and prints the log of its first failure.
 
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use guestcluster_api::operations::Activity;
-use guestcluster_testkit::pairs::{Depth, Operation, Point, covering, guest, points, settle};
+use guestcluster_simulator::pairs::{Depth, Operation, Point, covering, guest, points, settle};
 
 /// Returns the first failure of a pair. Without a second operation, the first is only undone.
 fn cross<'a>(

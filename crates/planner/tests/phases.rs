@@ -8,7 +8,7 @@ use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::observed::{
     Disk, Etcd, EtcdMember, Guest, GuestNode, Meta, Observed, Probe, Secret, Vm, Vmi,
 };
-use guestcluster_testkit::build::{cluster, start};
+use guestcluster_simulator::build::{cluster, start};
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 

@@ -8,10 +8,10 @@ use guestcluster_api::restore::RestorePhase;
 use guestcluster_planner::facts::machines::recorded;
 use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::observed::Probe;
-use guestcluster_testkit::build::{ClusterBuilder, cluster, guest_infra};
-use guestcluster_testkit::model::RECONCILE;
-use guestcluster_testkit::pairs;
-use guestcluster_testkit::world::{ReconcileFault, RestoreKind, Step, Transition, World};
+use guestcluster_simulator::build::{ClusterBuilder, cluster, guest_infra};
+use guestcluster_simulator::model::RECONCILE;
+use guestcluster_simulator::pairs;
+use guestcluster_simulator::world::{ReconcileFault, RestoreKind, Step, Transition, World};
 
 const MAX_TICKS: u32 = 2400;
 

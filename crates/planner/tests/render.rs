@@ -8,7 +8,7 @@ use guestcluster_api::spec::{
 };
 use guestcluster_planner::manifests;
 use guestcluster_planner::model::desired::{Desired, Pool, Settings};
-use guestcluster_testkit::build::{ClusterBuilder, cluster};
+use guestcluster_simulator::build::{ClusterBuilder, cluster};
 use rstest::rstest;
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! Edits every field of the CRD. See `guestcluster_testkit::schema`.
+//! Edits every field of the CRD. See `guestcluster_simulator::schema`.
 //!
 //! `GUESTCLUSTER_FIELDS="security.,version set Restored"` runs all cases whose name contains one of
 //! these. If that is one case, it prints the log.
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use guestcluster_api::updates::Effect;
-use guestcluster_testkit::schema::{Circumstance, Edit, Intended, Run, Samples};
+use guestcluster_simulator::schema::{Circumstance, Edit, Intended, Run, Samples};
 
 type Circumstances = fn(&Edit) -> Vec<Circumstance>;
 

@@ -90,8 +90,8 @@ mod windows;
 
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::model::action::Action;
-use guestcluster_testkit::build::{ClusterBuilder, cluster};
-use guestcluster_testkit::world::{ReconcileFault, World};
+use guestcluster_simulator::build::{ClusterBuilder, cluster};
+use guestcluster_simulator::world::{ReconcileFault, World};
 
 /// In two-second ticks: longer than any scenario takes.
 const MAX_TICKS: u32 = 1000;

@@ -7,8 +7,8 @@ use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::observed::Probe;
 use guestcluster_planner::plan::plan;
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::World;
 
 /// Returns the role labels planned for an unmarked control-plane Node, and whether it is tainted.
 fn marks(topology: Topology) -> (Vec<String>, bool) {

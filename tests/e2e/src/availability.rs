@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use guestcluster_infra::servers::registry::Registry;
-use guestcluster_shell::prober::Prober;
+use guestcluster_runtime::prober::Prober;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, READY_TIMEOUT};

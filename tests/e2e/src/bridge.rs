@@ -95,7 +95,7 @@ impl Provider {
     /// Makes this the only running provider.
     async fn activate(self, env: &TestEnv) -> anyhow::Result<()> {
         install_operator(env).await?;
-        let label = guestcluster_foreign::capk::contract::LABEL;
+        let label = guestcluster_external_apis::capk::contract::LABEL;
         if env
             .kubectl(&["get", "crd", "-l", label, "-o", "name"])
             .await?

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_api::{labels, names};
-use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
+use guestcluster_external_apis::kubevirt::{VirtualMachine, VirtualMachineInstance};
 use guestcluster_infra::faults::Target;
 use k8s_openapi::api::core::v1::{Node, Pod, Secret};
 use kube::api::ListParams;
@@ -259,7 +259,7 @@ impl<'a> Cluster<'a> {
     /// Returns the guest's admin client config.
     pub async fn guest_config(&self) -> anyhow::Result<Config> {
         let kubeconfig = self.kubeconfig().await?;
-        let mut config = guestcluster_shell::kubeconfig::resolve(&kubeconfig, None)?;
+        let mut config = guestcluster_runtime::kubeconfig::resolve(&kubeconfig, None)?;
         config.connect_timeout = Some(Duration::from_secs(3));
         config.read_timeout = Some(Duration::from_secs(10));
         Ok(config)

@@ -9,7 +9,7 @@ use anyhow::Context as _;
 use guestcluster_infra::faults::{Fault, Target};
 use guestcluster_infra::tools::Release;
 use guestcluster_infra::up::Infra;
-use guestcluster_shell::client::connect;
+use guestcluster_runtime::client::connect;
 use kube::config::Kubeconfig;
 use kube::{Client, Config};
 use tokio::io::AsyncWriteExt;
@@ -62,7 +62,7 @@ impl TestEnv {
             Backend::Real { kubeconfig, .. } => kubeconfig.clone(),
         };
         let kubeconfig = tokio::task::spawn_blocking(|| Kubeconfig::read_from(file)).await??;
-        let config = guestcluster_shell::kubeconfig::resolve(&kubeconfig, None)?;
+        let config = guestcluster_runtime::kubeconfig::resolve(&kubeconfig, None)?;
         let client = connect(&config)?;
         Ok(Self {
             backend,

@@ -1,7 +1,7 @@
 //! Group `install`: the Helm chart, and installation helpers for the other groups.
 
 use guestcluster_api::names::CONTROL_PLANE_PRIORITY_CLASS;
-use guestcluster_foreign::core::HostNode;
+use guestcluster_external_apis::core::HostNode;
 use guestcluster_infra::real_hosts::chart_flags;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;

@@ -3,7 +3,7 @@
 use std::ops::Deref;
 use std::time::Duration;
 
-use guestcluster_shell::prober;
+use guestcluster_runtime::prober;
 
 use crate::cluster::READY_TIMEOUT;
 use crate::wait::until;

@@ -159,7 +159,7 @@ fn all_mentions() -> Vec<(String, Mention)> {
     });
     add("charts/*/files/*.yaml", |text| in_messages(text, false));
     add(
-        "crates/*/src/*.rs :!crates/*tests* :!crates/xtask/* :!crates/testkit/* :!*/completion.rs",
+        "crates/*/src/*.rs :!crates/*tests* :!*/completion.rs",
         |text| in_messages(text, true),
     );
     all

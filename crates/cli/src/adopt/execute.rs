@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
 use guestcluster_api::spec::GuestCluster;
-use guestcluster_bridge::adopt::observed::{Kind, Object, Observed};
-use guestcluster_bridge::adopt::plan::{Goal, Step};
-use guestcluster_bridge::adopt::{
+use guestcluster_cluster_api::adopt::observed::{Kind, Object, Observed};
+use guestcluster_cluster_api::adopt::plan::{Goal, Step};
+use guestcluster_cluster_api::adopt::{
     Change, Next, Phase, Write, adopt, current_phase, next, vmi_uids,
 };
 use guestcluster_planner::model::observed::Probe;
-use guestcluster_shell::clock::monotonic;
+use guestcluster_runtime::clock::monotonic;
 use kube::api::{
     DeleteParams, DynamicObject, Patch, PatchParams, PostParams, Preconditions, PropagationPolicy,
 };

@@ -2,12 +2,12 @@
 
 use anyhow::{Context as _, anyhow};
 use guestcluster_api::names::secrets;
-use guestcluster_bridge::adopt::observed::{Backup, Guest, Kind, Observed, Secret};
-use guestcluster_bridge::adopt::{COPY_KEY, shared_image_namespace};
-use guestcluster_bridge::capi;
+use guestcluster_cluster_api::adopt::observed::{Backup, Guest, Kind, Observed, Secret};
+use guestcluster_cluster_api::adopt::{COPY_KEY, shared_image_namespace};
+use guestcluster_cluster_api::capi;
 use guestcluster_planner::model::observed::Probe;
-use guestcluster_shell::error::is_absent;
-use guestcluster_shell::kubeconfig;
+use guestcluster_runtime::error::is_absent;
+use guestcluster_runtime::kubeconfig;
 use k8s_openapi::api::core::v1::{self, ConfigMap, Namespace, Node, Pod};
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::{Api, Client};

@@ -1,14 +1,14 @@
 //! Tests of the dry-run output.
 
-use guestcluster_bridge::adopt::observed::{Backup, Kind, Observed};
-use guestcluster_bridge::adopt::{COPY_KEY, Change, adopt};
+use guestcluster_cluster_api::adopt::observed::{Backup, Kind, Observed};
+use guestcluster_cluster_api::adopt::{COPY_KEY, Change, adopt};
 use guestcluster_planner::model::observed::Probe;
 use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 
 use super::*;
 
-#[path = "../../../bridge/tests/adopt/fixture.rs"]
+#[path = "../../../cluster-api/tests/adopt/fixture.rs"]
 #[allow(
     dead_code,
     clippy::unwrap_used,

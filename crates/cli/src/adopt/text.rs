@@ -3,11 +3,11 @@
 use std::fmt::{Display, Write as _};
 
 use guestcluster_api::labels;
-use guestcluster_bridge::adopt::inventory::Member;
-use guestcluster_bridge::adopt::observed::Observed;
-use guestcluster_bridge::adopt::plan::{Goal, Step};
-use guestcluster_bridge::adopt::preflight::Reason;
-use guestcluster_bridge::adopt::{Adoption, Phase, current_phase};
+use guestcluster_cluster_api::adopt::inventory::Member;
+use guestcluster_cluster_api::adopt::observed::Observed;
+use guestcluster_cluster_api::adopt::plan::{Goal, Step};
+use guestcluster_cluster_api::adopt::preflight::Reason;
+use guestcluster_cluster_api::adopt::{Adoption, Phase, current_phase};
 
 use crate::columns::align;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use guestcluster_api::labels;
-use guestcluster_shell::error::is_absent;
+use guestcluster_runtime::error::is_absent;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DynamicObject, LogParams};
 use kube::{Api, Client, ResourceExt};

@@ -11,7 +11,7 @@ use guestcluster_planner::model::baking::BakeSettings;
 use guestcluster_planner::model::desired::Desired;
 use guestcluster_planner::model::observed::Observed;
 use guestcluster_planner::model::site::alteration::Guarantees;
-use guestcluster_shell::clock::now;
+use guestcluster_runtime::clock::now;
 use k8s_openapi::api::authorization::v1::SelfSubjectAccessReview;
 use kube::api::{DynamicObject, PostParams};
 use kube::{Api, Client, ResourceExt};

@@ -1,7 +1,7 @@
 //! Checks that enough hosts can run VMs, with dedicated CPUs if the guest uses them.
 
 use guestcluster_capacity::cpu_manager;
-use guestcluster_foreign::core::HostNode;
+use guestcluster_external_apis::core::HostNode;
 use kube::ResourceExt;
 use serde_json::{Value, json};
 

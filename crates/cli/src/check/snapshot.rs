@@ -2,13 +2,13 @@
 
 use anyhow::anyhow;
 use guestcluster_api::labels;
-use guestcluster_foreign::core::HostNode;
-use guestcluster_foreign::multus::NetworkAttachmentDefinition;
+use guestcluster_external_apis::core::HostNode;
+use guestcluster_external_apis::multus::NetworkAttachmentDefinition;
 use guestcluster_operator::cache::load_balancing;
 use guestcluster_planner::model::desired::Settings;
 use guestcluster_planner::model::load_balancers::limits::Limits;
 use guestcluster_planner::model::site::helper_pods::HelperPods;
-use guestcluster_shell::error::is_absent;
+use guestcluster_runtime::error::is_absent;
 use kube::api::{DynamicObject, ListParams};
 use kube::{Api, Client};
 use serde_json::Value;

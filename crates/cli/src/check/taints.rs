@@ -1,7 +1,7 @@
 //! Checks that the VMs and the Pods beside them tolerate the taints of some host.
 
 use guestcluster_capacity::Taint;
-use guestcluster_foreign::core::HostNode;
+use guestcluster_external_apis::core::HostNode;
 use guestcluster_planner::model::desired::placement_requirements;
 use guestcluster_planner::model::site::eviction::DRAIN_TAINT;
 use serde_json::{Value, json};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use guestcluster_shell::client::connect;
+use guestcluster_runtime::client::connect;
 use http::{Request, Response, StatusCode};
 use kube::client::Body;
 use kube::config::{AuthInfo, ExecConfig};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::model::desired::InForce;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::store::NamespacedName;
 use kube::{Api, Client, Config};
 use serde_json::Value;
 

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use guestcluster_api::spec::GuestCluster;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::store::NamespacedName;
 use serde_json::{Value, json};
 
 #[derive(Args)]

@@ -253,8 +253,8 @@ fn condition_problems(conditions: &[Condition]) -> Vec<(Layer, String)> {
 #[cfg(test)]
 mod tests {
     use guestcluster_planner::model::desired::Settings;
-    use guestcluster_testkit::build::cluster;
-    use guestcluster_testkit::world::World;
+    use guestcluster_simulator::build::cluster;
+    use guestcluster_simulator::world::World;
 
     use super::*;
 

@@ -8,7 +8,7 @@ use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::host_maintenance::HostMaintenance;
 use guestcluster_api::labels;
 use guestcluster_api::status::GuestClusterStatus;
-use guestcluster_foreign::kubevirt::VirtualMachineInstance;
+use guestcluster_external_apis::kubevirt::VirtualMachineInstance;
 use guestcluster_planner::facts::machines::recorded;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use guestcluster_shell::clock::monotonic;
+use guestcluster_runtime::clock::monotonic;
 use kube::ResourceExt;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;

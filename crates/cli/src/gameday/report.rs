@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use guestcluster_shell::prober::Outcome;
+use guestcluster_runtime::prober::Outcome;
 use serde::Serialize;
 
 use super::log;

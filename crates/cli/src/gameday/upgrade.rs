@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use guestcluster_api::spec::{GuestClusterSpec, Image};
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_planner::facts::machines::recorded;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::store::NamespacedName;
 use serde_json::{Value, json};
 
 use super::guest::{Guest, ensure_settled};

@@ -31,7 +31,7 @@ pub(super) async fn short_lived(
     let facts = KubeconfigFacts::read(shared)?;
     let group = facts.client.subject().organizations.first();
     let (key, request) = ClientProfile::Admin.request(group.map(String::as_str))?;
-    let config = guestcluster_shell::kubeconfig::config(shared);
+    let config = guestcluster_runtime::kubeconfig::config(shared);
     let api = Api::all(interactive_client(config.map_err(anyhow::Error::msg)?)?);
     let request: CertificateSigningRequest = serde_json::from_value(json!({
         "metadata": { "generateName": "guestcluster-kubeconfig-" },

@@ -9,8 +9,8 @@ use guestcluster_operator::guest::api::{Connection, DrainPreview, GuestApi};
 use guestcluster_pki::KUBECONFIG_KEY;
 use guestcluster_planner::facts::machines::recorded_pools;
 use guestcluster_planner::model::desired::{Desired, Settings};
-use guestcluster_shell::apply::Writer;
-use guestcluster_shell::kubeconfig;
+use guestcluster_runtime::apply::Writer;
+use guestcluster_runtime::kubeconfig;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt};
 

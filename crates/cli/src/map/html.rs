@@ -4,9 +4,9 @@ mod capacity;
 mod model;
 
 use anyhow::Result;
-use guestcluster_foreign::core::HostNode;
+use guestcluster_external_apis::core::HostNode;
 use guestcluster_operator::snapshot::Snapshot;
-use guestcluster_shell::clock::now;
+use guestcluster_runtime::clock::now;
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use minijinja::value::Serde;

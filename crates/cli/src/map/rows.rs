@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::labels::{self, Role};
-use guestcluster_foreign::core::HostNode;
+use guestcluster_external_apis::core::HostNode;
 use guestcluster_planner::facts::inventory::{Link, State};
 use kube::ResourceExt;
 use serde::Serialize;

@@ -6,8 +6,8 @@ use anyhow::{Result, anyhow};
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::fleet::preview::{Change, Loss, losses};
 use guestcluster_planner::model::desired::{Desired, InForce, Settings};
-use guestcluster_shell::clock::now;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::clock::now;
+use guestcluster_runtime::store::NamespacedName;
 use kube::Client;
 use serde_json::Value;
 

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result};
 use guestcluster_api::spec::GuestCluster;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::store::NamespacedName;
 use kube::api::{Patch, PatchParams};
 use kube::core::{Request, Status};
 use kube::{Api, Client, Resource, ResourceExt};

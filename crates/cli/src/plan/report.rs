@@ -2,7 +2,7 @@
 
 use guestcluster_planner::fleet::preview::{Operation, Step, UsableWorkers};
 use guestcluster_planner::model::n_plus_one::{Analysis, GuestAnalysis, shortfall_message};
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::store::NamespacedName;
 use serde::Serialize;
 
 use super::Exit;

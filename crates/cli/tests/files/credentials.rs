@@ -9,7 +9,7 @@ use guestcluster_envtest::{Server, tools};
 use guestcluster_pki::{
     CaKind, CertificateAuthority, ClientProfile, Kubeconfig, KubeconfigFacts, Validity,
 };
-use guestcluster_shell::clock::now;
+use guestcluster_runtime::clock::now;
 use tokio::process::Command;
 
 const YEAR: i64 = 365 * 24 * 3600;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use guestcluster_planner::model::desired::Desired;
 use guestcluster_planner::model::n_plus_one::FleetMachine;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::store::NamespacedName;
 use kube::ResourceExt;
 
 use super::capacity::allocations;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use guestcluster_api::backup::BackupLocation;
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::features::backup::Storage;
-use guestcluster_shell::clock::{Instant, monotonic};
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::clock::{Instant, monotonic};
+use guestcluster_runtime::store::NamespacedName;
 
 use crate::mutex::lock;
 

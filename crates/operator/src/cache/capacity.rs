@@ -2,8 +2,8 @@
 
 use guestcluster_api::labels;
 use guestcluster_capacity::{Allocation, Host, Taint, Usage};
-use guestcluster_foreign::core::HostNode;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_external_apis::core::HostNode;
+use guestcluster_runtime::store::NamespacedName;
 use kube::ResourceExt;
 
 use super::host_pod::HostPod;

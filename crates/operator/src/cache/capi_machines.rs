@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use guestcluster_bridge::serve::observed::Machine;
-use guestcluster_bridge::{capi as names, serve};
 use guestcluster_capacity::Requests;
-use guestcluster_foreign::core::LauncherPod;
-use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
+use guestcluster_cluster_api::serve::observed::Machine;
+use guestcluster_cluster_api::{capi as names, serve};
+use guestcluster_external_apis::core::LauncherPod;
+use guestcluster_external_apis::kubevirt::{VirtualMachine, VirtualMachineInstance};
 use guestcluster_planner::facts::inventory;
 use guestcluster_planner::fleet::maintenance::EvictionStatus;
 use guestcluster_planner::model::desired::placement_requirements;
 use guestcluster_planner::model::n_plus_one::FleetMachine;
-use guestcluster_shell::queue::Queue;
-use guestcluster_shell::store::{NamespacedName, Store};
+use guestcluster_runtime::queue::Queue;
+use guestcluster_runtime::store::{NamespacedName, Store};
 use kube::ResourceExt;
 
 use crate::cache::capi_stores::{Stores, cluster_of, owner};
@@ -227,7 +227,10 @@ impl Caches {
         &self,
         cluster: &NamespacedName,
         name: &str,
-    ) -> Option<(Machine, Option<Arc<guestcluster_foreign::capi::Cluster>>)> {
+    ) -> Option<(
+        Machine,
+        Option<Arc<guestcluster_external_apis::capi::Cluster>>,
+    )> {
         let name = NamespacedName::new(&cluster.namespace, name);
         let object = self.stores.infra_machines.get(&name)?;
         let in_cluster = cluster_of(object.as_ref()).as_ref() == Some(cluster);

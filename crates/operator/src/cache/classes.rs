@@ -6,8 +6,8 @@ use guestcluster_api::class::{AppliedClass, GuestClusterClass};
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_api::{labels, names};
 use guestcluster_planner::fleet::class::{self, Admission, tenant_of};
-use guestcluster_shell::clock::now;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::clock::now;
+use guestcluster_runtime::store::NamespacedName;
 use kube::ResourceExt;
 use kube::api::ObjectMeta;
 

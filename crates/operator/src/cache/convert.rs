@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use guestcluster_api::labels;
-use guestcluster_foreign::core::{LauncherPod, SlimService};
-use guestcluster_foreign::kubevirt::{
+use guestcluster_external_apis::core::{LauncherPod, SlimService};
+use guestcluster_external_apis::kubevirt::{
     InstanceInterface, VirtualMachine, VirtualMachineInstance, VmCondition,
 };
 use guestcluster_placement::Toleration;
@@ -255,7 +255,7 @@ pub(crate) fn ready_addresses(object: &SlimSlice) -> impl Iterator<Item = String
 
 fn unschedulable(launcher: &LauncherPod) -> Option<String> {
     let conditions = launcher.status.conditions.iter();
-    let unscheduled = |c: &&guestcluster_foreign::core::PodCondition| {
+    let unscheduled = |c: &&guestcluster_external_apis::core::PodCondition| {
         c.type_ == "PodScheduled" && c.status == "False"
     };
     conditions

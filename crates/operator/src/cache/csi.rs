@@ -1,7 +1,7 @@
 //! Stores for the objects of the guests' CSI controllers and autoscalers.
 
-use guestcluster_foreign::core::PodCondition;
-use guestcluster_shell::store::Store;
+use guestcluster_external_apis::core::PodCondition;
+use guestcluster_runtime::store::Store;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::ServiceAccount;
 use k8s_openapi::api::rbac::v1::{Role, RoleBinding};

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use guestcluster_api::labels;
-use guestcluster_foreign::kubevirt::VirtualMachineInstance;
+use guestcluster_external_apis::kubevirt::VirtualMachineInstance;
 use guestcluster_placement::VolumeAffinity;
 use guestcluster_planner::fleet::drains::Drains;
 use guestcluster_planner::fleet::maintenance;
 use guestcluster_planner::model::site::eviction::{Eviction, EvictionRules};
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::store::NamespacedName;
 use kube::ResourceExt;
 
 use super::capi_machines::CapiMachines;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::labels;
-use guestcluster_foreign::snapshot::VolumeSnapshot;
+use guestcluster_external_apis::snapshot::VolumeSnapshot;
 use guestcluster_planner::model::volumes::ReclaimPolicy;
 use guestcluster_planner::model::volumes::snapshots::Snapshot;
-use guestcluster_shell::store::{NamespacedName, Store};
+use guestcluster_runtime::store::{NamespacedName, Store};
 use kube::{Resource, ResourceExt};
 
 use crate::cache::convert;

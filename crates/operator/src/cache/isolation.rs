@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
 
-use guestcluster_foreign::core::HostNode;
+use guestcluster_external_apis::core::HostNode;
 use guestcluster_planner::model::cidr::Cidr;
 use guestcluster_planner::model::isolation::{IsolationState, SitePolicy};
 use guestcluster_planner::model::observed::Probe;

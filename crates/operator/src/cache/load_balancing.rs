@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use guestcluster_foreign::core::HostNode;
+use guestcluster_external_apis::core::HostNode;
 use guestcluster_planner::model::load_balancers::limits::Limits;
 use guestcluster_planner::model::site::load_balancing::{
     LoadBalancing, exposed_ports, requested_addresses,

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use guestcluster_api::{labels, names};
-use guestcluster_foreign::core::LauncherPod;
-use guestcluster_foreign::kubevirt::VirtualMachineInstance;
+use guestcluster_external_apis::core::LauncherPod;
+use guestcluster_external_apis::kubevirt::VirtualMachineInstance;
 use guestcluster_planner::facts::inventory;
 use guestcluster_planner::model::observed::Observed;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::store::NamespacedName;
 use kube::{Resource, ResourceExt};
 
 use super::convert;

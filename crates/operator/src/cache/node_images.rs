@@ -1,9 +1,9 @@
 //! Reads a baked node image from its DataVolume and PVC.
 
 use guestcluster_api::labels;
-use guestcluster_foreign::cdi::DataVolume;
+use guestcluster_external_apis::cdi::DataVolume;
 use guestcluster_planner::model::baking::NodeImage;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::store::NamespacedName;
 use kube::ResourceExt;
 
 use super::convert;

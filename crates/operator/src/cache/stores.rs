@@ -10,19 +10,19 @@ use guestcluster_api::host_maintenance::HostMaintenance;
 use guestcluster_api::labels;
 use guestcluster_api::rollout::GuestClusterRollout;
 use guestcluster_api::spec::GuestCluster;
-use guestcluster_foreign::cdi::{Cdi, DataVolume, StorageProfile};
-use guestcluster_foreign::core::{HostNode, LauncherPod, SlimService, SlimVolume};
-use guestcluster_foreign::gateway::TlsRoute;
-use guestcluster_foreign::kubevirt::{
+use guestcluster_external_apis::cdi::{Cdi, DataVolume, StorageProfile};
+use guestcluster_external_apis::core::{HostNode, LauncherPod, SlimService, SlimVolume};
+use guestcluster_external_apis::gateway::TlsRoute;
+use guestcluster_external_apis::kubevirt::{
     KubeVirt, MigrationPolicy, VirtualMachine, VirtualMachineInstance,
     VirtualMachineInstanceMigration,
 };
-use guestcluster_foreign::snapshot::VolumeSnapshot;
+use guestcluster_external_apis::snapshot::VolumeSnapshot;
 use guestcluster_planner::model::desired::InForce;
 use guestcluster_planner::model::volumes::missing_gates;
-use guestcluster_shell::clock::monotonic;
-use guestcluster_shell::expectations::Expectations;
-use guestcluster_shell::store::{NamespacedName, Store, Unreadable};
+use guestcluster_runtime::clock::monotonic;
+use guestcluster_runtime::expectations::Expectations;
+use guestcluster_runtime::store::{NamespacedName, Store, Unreadable};
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, Pod, ResourceQuota, Secret};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::scheduling::v1::PriorityClass;

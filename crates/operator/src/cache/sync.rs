@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use guestcluster_shell::store::Readiness;
+use guestcluster_runtime::store::Readiness;
 
 const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(50);
 

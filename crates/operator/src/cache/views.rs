@@ -1,7 +1,7 @@
 //! Partial types and metadata stripping that keep the stores small.
 
 use guestcluster_api::labels;
-use guestcluster_foreign::core::SlimVolume;
+use guestcluster_external_apis::core::SlimVolume;
 use guestcluster_planner::model::volumes::CLONE_TYPE;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::ServiceCIDR;

@@ -1,6 +1,6 @@
 //! Converts a PersistentVolume's node affinity.
 
-use guestcluster_foreign::core::SlimVolume;
+use guestcluster_external_apis::core::SlimVolume;
 use guestcluster_placement::{SelectorKey, SelectorOperator, SelectorRequirement, VolumeAffinity};
 use k8s_openapi::api::core::v1::{NodeSelectorRequirement, NodeSelectorTerm};
 

@@ -10,11 +10,11 @@ use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use guestcluster_planner::features::addons::sync;
-use guestcluster_shell::backoff::Jitter;
-use guestcluster_shell::health::Health;
-use guestcluster_shell::queue::{Limits, Loop, Queue, Requeue};
-use guestcluster_shell::shutdown::Shutdown;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::backoff::Jitter;
+use guestcluster_runtime::health::Health;
+use guestcluster_runtime::queue::{Limits, Loop, Queue, Requeue};
+use guestcluster_runtime::shutdown::Shutdown;
+use guestcluster_runtime::store::NamespacedName;
 
 use crate::error::Error;
 use crate::guest::client_cache::ClientCache;

@@ -18,16 +18,16 @@ use guestcluster_planner::features::backup::{
     Input, Step, Storage, Task, TaskPod, next_step, record, warning,
 };
 use guestcluster_planner::model::desired::Settings;
-use guestcluster_shell::apply::{Deleted, Target, Writer};
-use guestcluster_shell::backoff::Jitter;
-use guestcluster_shell::clock::{monotonic, now};
-use guestcluster_shell::error::{Class, Classify};
-use guestcluster_shell::events::{EventRecord, Events, Severity};
-use guestcluster_shell::expectations::Expectations;
-use guestcluster_shell::health::Health;
-use guestcluster_shell::queue::{Limits, Loop, Queue, Requeue};
-use guestcluster_shell::shutdown::Shutdown;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::apply::{Deleted, Target, Writer};
+use guestcluster_runtime::backoff::Jitter;
+use guestcluster_runtime::clock::{monotonic, now};
+use guestcluster_runtime::error::{Class, Classify};
+use guestcluster_runtime::events::{EventRecord, Events, Severity};
+use guestcluster_runtime::expectations::Expectations;
+use guestcluster_runtime::health::Health;
+use guestcluster_runtime::queue::{Limits, Loop, Queue, Requeue};
+use guestcluster_runtime::shutdown::Shutdown;
+use guestcluster_runtime::store::NamespacedName;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{Patch, PatchParams, PropagationPolicy};
 use kube::{Api, ResourceExt};

@@ -5,15 +5,15 @@ mod rollout;
 use std::time::Duration;
 
 use guestcluster_planner::fleet::class::class_status;
-use guestcluster_shell::apply::Writer;
-use guestcluster_shell::backoff::Jitter;
-use guestcluster_shell::clock::now;
-use guestcluster_shell::events::Events;
-use guestcluster_shell::expectations::Expectations;
-use guestcluster_shell::health::Health;
-use guestcluster_shell::queue::{Limits, Loop, Queue, Requeue};
-use guestcluster_shell::shutdown::Shutdown;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::apply::Writer;
+use guestcluster_runtime::backoff::Jitter;
+use guestcluster_runtime::clock::now;
+use guestcluster_runtime::events::Events;
+use guestcluster_runtime::expectations::Expectations;
+use guestcluster_runtime::health::Health;
+use guestcluster_runtime::queue::{Limits, Loop, Queue, Requeue};
+use guestcluster_runtime::shutdown::Shutdown;
+use guestcluster_runtime::store::NamespacedName;
 use kube::Api;
 
 use crate::cache::stores::{STALE_CACHE_RETRY, Stores, is_behind};

@@ -42,9 +42,9 @@ use guestcluster_planner::model::desired::{Desired, Identity, InForce, SpecError
 use guestcluster_planner::model::observed::Observed;
 use guestcluster_planner::plan::{plan, plan_for_invalid_spec};
 use guestcluster_planner::report;
-use guestcluster_shell::clock::{Instant, monotonic, now};
-use guestcluster_shell::queue::Requeue;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::clock::{Instant, monotonic, now};
+use guestcluster_runtime::queue::Requeue;
+use guestcluster_runtime::store::NamespacedName;
 use tracing::{debug, info};
 
 use crate::cache::architecture;

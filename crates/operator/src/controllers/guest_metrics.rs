@@ -16,12 +16,12 @@ use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use guestcluster_shell::backoff::Jitter;
-use guestcluster_shell::clock::{Instant, monotonic};
-use guestcluster_shell::metrics::{Metrics, Sink};
-use guestcluster_shell::queue::{Limits, Loop, Requeue};
-use guestcluster_shell::shutdown::Shutdown;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::backoff::Jitter;
+use guestcluster_runtime::clock::{Instant, monotonic};
+use guestcluster_runtime::metrics::{Metrics, Sink};
+use guestcluster_runtime::queue::{Limits, Loop, Requeue};
+use guestcluster_runtime::shutdown::Shutdown;
+use guestcluster_runtime::store::NamespacedName;
 
 use crate::error::Error;
 use crate::guest::client_cache::ClientCache;

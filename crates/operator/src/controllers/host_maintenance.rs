@@ -17,15 +17,15 @@ use guestcluster_api::host_maintenance::{
     HostMaintenance, HostMaintenanceStatus, MaintenanceCondition, MaintenancePhase,
 };
 use guestcluster_api::labels;
-use guestcluster_foreign::core::HostNode;
+use guestcluster_external_apis::core::HostNode;
 use guestcluster_planner::fleet::maintenance::{self, Action, Plan, Request};
 use guestcluster_planner::model::n_plus_one::Feasibility;
-use guestcluster_shell::apply::{StatusWrite, Writer};
-use guestcluster_shell::clock::{monotonic, now};
-use guestcluster_shell::events::{EventRecord, Events, Severity};
-use guestcluster_shell::expectations::Expectations;
-use guestcluster_shell::queue::Requeue;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::apply::{StatusWrite, Writer};
+use guestcluster_runtime::clock::{monotonic, now};
+use guestcluster_runtime::events::{EventRecord, Events, Severity};
+use guestcluster_runtime::expectations::Expectations;
+use guestcluster_runtime::queue::Requeue;
+use guestcluster_runtime::store::NamespacedName;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Client, ResourceExt};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use guestcluster_api::names;
 use guestcluster_planner::model::action::CaKind;
 use guestcluster_planner::model::observed::{Meta, Observed};
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::store::NamespacedName;
 
 use super::client_cache::ClientKey;
 use super::etcd::{CLIENT_PORT, MemberEndpoint};

@@ -21,8 +21,8 @@ use guestcluster_pki::{
     Validity,
 };
 use guestcluster_planner::model::action::CaKind;
-use guestcluster_shell::clock::{Instant, monotonic, now};
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::clock::{Instant, monotonic, now};
+use guestcluster_runtime::store::NamespacedName;
 use http_body_util::Limited;
 use kube::client::DynBody;
 use kube::config::AuthInfo;
@@ -259,7 +259,7 @@ pub(crate) fn limited_client(mut config: Config, read_timeout: Duration) -> kube
     let limited = |response: http::Response<Box<DynBody>>| {
         response.map(|body| Limited::new(body, MAX_RESPONSE_BYTES))
     };
-    let builder = guestcluster_shell::client::builder(&config)?;
+    let builder = guestcluster_runtime::client::builder(&config)?;
     Ok(builder.with_layer(&MapResponseLayer::new(limited)).build())
 }
 

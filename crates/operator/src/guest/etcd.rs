@@ -16,10 +16,10 @@ mod status;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use guestcluster_foreign::etcd::{STATUS_PATH, Status, integer};
+use guestcluster_external_apis::etcd::{STATUS_PATH, Status, integer};
 use guestcluster_planner::model::observed::{AlarmKind, Etcd, EtcdAlarm, EtcdMember, Probe};
-use guestcluster_shell::apply::Writer;
-use guestcluster_shell::error::Error as CallError;
+use guestcluster_runtime::apply::Writer;
+use guestcluster_runtime::error::Error as CallError;
 use http::Request;
 use kube::Client;
 use serde::Deserialize;

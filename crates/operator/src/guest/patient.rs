@@ -4,9 +4,9 @@ mod webhooks;
 
 use std::time::Duration;
 
-use guestcluster_shell::clock::{Instant, monotonic};
-use guestcluster_shell::queue::Queue;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::clock::{Instant, monotonic};
+use guestcluster_runtime::queue::Queue;
+use guestcluster_runtime::store::NamespacedName;
 use http::{Method, Request, Response, StatusCode};
 use kube::Client;
 use kube::client::Body;

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 
 use guestcluster_api::status::{AddonPhase, AddonStatus};
 use guestcluster_planner::model::addons::{Addon, Request};
-use guestcluster_shell::queue::Queue;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::queue::Queue;
+use guestcluster_runtime::store::NamespacedName;
 
 use crate::error::Error;
 use crate::guest::client_cache::ClientKey;

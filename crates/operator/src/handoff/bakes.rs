@@ -8,8 +8,8 @@ use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::fleet::baking::BakeKey;
 use guestcluster_planner::model::action::Blocker;
 use guestcluster_planner::model::baking::baked_specs;
-use guestcluster_shell::queue::Queue;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::queue::Queue;
+use guestcluster_runtime::store::NamespacedName;
 
 /// Every status write of a guest enqueues the controller.
 const DEBOUNCE: Duration = Duration::from_millis(300);

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use guestcluster_shell::queue::Queue;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::queue::Queue;
+use guestcluster_runtime::store::NamespacedName;
 
 use crate::guest::client_cache::ClientKey;
 use crate::mutex::lock;

@@ -1,7 +1,7 @@
 //! Reads the serial console of a VM.
 
 use guestcluster_bootstrap::console;
-use guestcluster_shell::apply::Writer;
+use guestcluster_runtime::apply::Writer;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::LogParams;

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::*;
 
 fn guest() -> GuestCluster {
-    let mut guest = guestcluster_testkit::build::cluster("g").build();
+    let mut guest = guestcluster_simulator::build::cluster("g").build();
     let mut status = GuestClusterStatus::default();
     status.control_plane.machines.push(MachineStatus {
         name: "g-cp-1".to_owned(),
@@ -89,7 +89,7 @@ async fn only_hosts_of_the_same_architecture_are_spare(#[case] spare: &str, #[ca
 
 #[tokio::test]
 async fn new_guest_gets_the_default_architecture_and_the_same_vms() {
-    let guest = guestcluster_testkit::build::cluster("new").build();
+    let guest = guestcluster_simulator::build::cluster("new").build();
     let mut desired = Desired::parse(&guest, &Settings::default()).unwrap();
     let rendered = |desired: &Desired| {
         let pool = &desired.pools[0];

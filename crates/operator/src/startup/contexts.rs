@@ -1,8 +1,8 @@
 //! Gives each controller its share of the clients and caches. None gets a watch or a connection here.
 
 use guestcluster_api::labels::managers;
-use guestcluster_shell::apply::Writer;
-use guestcluster_shell::events::Events;
+use guestcluster_runtime::apply::Writer;
+use guestcluster_runtime::events::Events;
 
 use super::NAME;
 use crate::cache::capi_machines::CapiMachines;

@@ -1,8 +1,8 @@
 //! Leader election.
 
 use anyhow::Result;
-use guestcluster_shell::lease::{Candidate, Elector, NamedLease, Timing};
-use guestcluster_shell::shutdown::{Cause, Stop};
+use guestcluster_runtime::lease::{Candidate, Elector, NamedLease, Timing};
+use guestcluster_runtime::shutdown::{Cause, Stop};
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::{Api, Client};
 use tokio::sync::oneshot;

@@ -9,9 +9,9 @@ use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::labels;
 use guestcluster_api::spec::{GuestCluster, Profile};
 use guestcluster_planner::facts::inventory::{self, Objects};
-use guestcluster_shell::metrics::{Metrics, Sink};
-use guestcluster_shell::queue::Queue;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::metrics::{Metrics, Sink};
+use guestcluster_runtime::queue::Queue;
+use guestcluster_runtime::store::NamespacedName;
 use kube::ResourceExt;
 
 use crate::cache::stores::Stores;

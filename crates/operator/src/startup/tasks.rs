@@ -3,10 +3,10 @@
 use anyhow::Context as _;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use guestcluster_shell::queue::Queue;
-use guestcluster_shell::server::Server;
-use guestcluster_shell::shutdown::{Cause, Shutdown, Stop};
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::queue::Queue;
+use guestcluster_runtime::server::Server;
+use guestcluster_runtime::shutdown::{Cause, Shutdown, Stop};
+use guestcluster_runtime::store::NamespacedName;
 use kube::Client;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use guestcluster_shell::clock::Instant;
-use guestcluster_shell::error::{Class, Classify};
+use guestcluster_runtime::clock::Instant;
+use guestcluster_runtime::error::{Class, Classify};
 
 use crate::error::Error;
 
@@ -89,13 +89,13 @@ impl FailedWrites {
 
 #[cfg(test)]
 mod tests {
-    use guestcluster_shell::clock::monotonic;
+    use guestcluster_runtime::clock::monotonic;
 
     use super::*;
 
     #[test]
     fn only_lasting_infrastructure_errors_are_outages() {
-        let timeout = || guestcluster_shell::error::Error::Timeout {
+        let timeout = || guestcluster_runtime::error::Error::Timeout {
             call: String::new(),
             limit: MIN_RETRY,
         };

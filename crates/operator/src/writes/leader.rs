@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use guestcluster_shell::clock::{Instant, monotonic};
-use guestcluster_shell::lease::Leadership;
+use guestcluster_runtime::clock::{Instant, monotonic};
+use guestcluster_runtime::lease::Leadership;
 use tokio::sync::watch;
 
 use crate::error::Error;

@@ -1,9 +1,9 @@
 //! Writes the status of any kind.
 
-use guestcluster_shell::apply::{Object, StatusWrite, Writer};
-use guestcluster_shell::clock::monotonic;
-use guestcluster_shell::expectations::Expectations;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::apply::{Object, StatusWrite, Writer};
+use guestcluster_runtime::clock::monotonic;
+use guestcluster_runtime::expectations::Expectations;
+use guestcluster_runtime::store::NamespacedName;
 use kube::Api;
 use kube::core::object::HasStatus;
 use serde::Serialize;

@@ -107,9 +107,7 @@ fn regression(
     own: Option<&BTreeMap<String, Loss>>,
 ) -> Option<(Reason, String)> {
     let unplaced_before = |lost: &str| match before.get(lost) {
-        Some(Feasibility::Short {
-            unplaced: homeless, ..
-        }) => homeless.len(),
+        Some(Feasibility::Short { unplaced, .. }) => unplaced.len(),
         _ => 0,
     };
     let mut unknown = None;

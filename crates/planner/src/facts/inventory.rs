@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::labels;
-use guestcluster_foreign::core::LauncherPod;
-use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
+use guestcluster_external_apis::core::LauncherPod;
+use guestcluster_external_apis::kubevirt::{VirtualMachine, VirtualMachineInstance};
 use kube::{Resource, ResourceExt};
 
 /// Objects with machine labels.

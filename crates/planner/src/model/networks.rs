@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use guestcluster_api::spec::{SecondaryNetwork, Vip};
-use guestcluster_foreign::multus::NetworkAttachmentDefinition;
+use guestcluster_external_apis::multus::NetworkAttachmentDefinition;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

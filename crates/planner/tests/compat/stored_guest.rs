@@ -15,7 +15,7 @@ use guestcluster_planner::model::turn::Turn;
 use guestcluster_planner::model::volumes::CsiObject;
 use guestcluster_planner::plan::plan;
 use guestcluster_planner::{manifests, report};
-use guestcluster_testkit::build::guest_infra;
+use guestcluster_simulator::build::guest_infra;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, from_value};
 

@@ -5,7 +5,7 @@ use guestcluster_capacity::{Quantity, Usage};
 use guestcluster_placement::VolumeAffinity;
 use guestcluster_planner::fleet::drains::Drains;
 use guestcluster_planner::model::n_plus_one::{Feasibility, Fleet, FleetMachine};
-use guestcluster_testkit::build::guest_infra;
+use guestcluster_simulator::build::guest_infra;
 
 use super::eviction::{host_of, run, settled};
 

@@ -8,8 +8,8 @@ use guestcluster_planner::model::desired::{Desired, Settings, SpecErrors};
 use guestcluster_planner::model::observed::{GuestPod, Probe};
 use guestcluster_planner::plan::plan;
 use guestcluster_planner::report;
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::{ReconcileFault, Step, World};
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::{ReconcileFault, Step, World};
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 
@@ -145,7 +145,7 @@ fn cancelled_maintenance_restores_service() {
 fn eviction_waits_for_quorum_with_cancel_hint(#[case] age: i64, #[case] reason: Reason) {
     let world = settled(3, 0);
     let (mut observed, name) = (world.observe(), "prod-cp-1");
-    guestcluster_testkit::build::evict(&mut observed, name);
+    guestcluster_simulator::build::evict(&mut observed, name);
     let vmi = observed.vmis.get_mut(name).unwrap();
     vmi.evicted_since = Some(world.now() - SignedDuration::from_secs(age));
     let Probe::Known(etcd) = &mut observed.etcd else {
@@ -214,7 +214,7 @@ fn cancelled_eviction_restores_service() {
 fn stuck_eviction_reports_cancel_hint(#[case] age: i64, #[case] reason: Reason) {
     let world = settled(1, 1);
     let (mut observed, name) = (world.observe(), "prod-general-1");
-    guestcluster_testkit::build::evict(&mut observed, name);
+    guestcluster_simulator::build::evict(&mut observed, name);
     let Probe::Known(guest) = &mut observed.guest else {
         panic!("{:?}", observed.guest);
     };

@@ -8,8 +8,8 @@ use guestcluster_planner::model::action::{Action, Plan};
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::observed::{GuestPod, Observed, Probe};
 use guestcluster_planner::plan::plan_for_invalid_spec;
-use guestcluster_testkit::build::start;
-use guestcluster_testkit::world::{Step, World};
+use guestcluster_simulator::build::start;
+use guestcluster_simulator::world::{Step, World};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use rstest::rstest;
 

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_planner::model::action::{Action, Kind, Plan};
 use guestcluster_planner::model::observed::{Observed, Probe, Progress};
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::{Fault, ReconcileFault, Step, World};
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::{Fault, ReconcileFault, Step, World};
 
 const MAX_TICKS: u32 = 1500;
 const MACHINE: &str = "prod-cp-1";

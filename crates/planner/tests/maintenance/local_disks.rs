@@ -6,7 +6,7 @@ use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::names;
 use guestcluster_planner::facts::machines::recorded;
 use guestcluster_planner::fleet::maintenance::{EvictionStatus, eviction_status};
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::world::World;
 
 use super::eviction::{host_of, run, settled};
 

@@ -16,7 +16,7 @@ fn retried_init_uses_a_corrected_host() {
 
 #[test]
 fn restores_while_the_host_changes() {
-    let mut world = guestcluster_testkit::pairs::guest(3, false);
+    let mut world = guestcluster_simulator::pairs::guest(3, false);
     world.step(Step::Rename(0));
     run_until(&mut world, |world| world.has_node("prod-cp-4"));
     world.request_restore(None);

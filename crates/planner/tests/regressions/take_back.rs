@@ -2,8 +2,8 @@
 
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_planner::model::action::Action;
-use guestcluster_testkit::pairs;
-use guestcluster_testkit::world::{ReconcileFault, RestoreKind, Step, World};
+use guestcluster_simulator::pairs;
+use guestcluster_simulator::world::{ReconcileFault, RestoreKind, Step, World};
 
 use super::{MAX_TICKS, prod, run_until, settle, settled};
 

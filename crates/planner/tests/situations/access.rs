@@ -6,12 +6,12 @@ use guestcluster_api::conditions::ConditionType::{Accepted, CredentialsUpToDate}
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::spec::GuestClusterSpec;
 use guestcluster_planner::model::access::group_bindings;
-use guestcluster_testkit::pairs::settle;
-use guestcluster_testkit::world::Step::{
+use guestcluster_simulator::pairs::settle;
+use guestcluster_simulator::world::Step::{
     AddClass, AddWorker, Backup, BreakSpec, CancelRestore, Hibernate, Inject, LimitQuota,
     LoseStatus, Orphan, Pause, Restore, Start, Stop,
 };
-use guestcluster_testkit::world::{Fault, RestoreKind, Step, World};
+use guestcluster_simulator::world::{Fault, RestoreKind, Step, World};
 use rstest::rstest;
 use serde_json::{Value, from_value, json};
 
@@ -263,7 +263,7 @@ fn blocked_deletion_keeps_nobody_in(#[values(&[], REJECTED, &[BreakSpec(true)])]
 fn blocked_deletion_touches_no_guest_that_was_not_taken_back() {
     let mut world = guest();
     world.step(LoseStatus);
-    world.reconcile(guestcluster_testkit::world::ReconcileFault::None);
+    world.reconcile(guestcluster_simulator::world::ReconcileFault::None);
     revoke_during_blocked_deletion(&mut world);
     assert!(world.observe().predecessor.is_some());
     assert_eq!(world.dry_run().0.actions, []);

@@ -5,7 +5,7 @@ use guestcluster_api::status::{AddonPhase, AddonStatus, GuestClusterStatus};
 use guestcluster_planner::features::addons::inventory::ObjectId;
 use guestcluster_planner::features::addons::readiness::waiting_for;
 use guestcluster_planner::model::observed::{Observed, Probe};
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::world::World;
 use rstest::rstest;
 use serde_json::{Value, json};
 
@@ -163,7 +163,7 @@ fn addon_waits_until_no_old_api_server_runs() {
     };
     world.edit(|cluster| cluster.spec.addons.manifests[0].after_upgrade = true);
     assert!(!is_held(&world));
-    world.step(guestcluster_testkit::world::Step::Upgrade(4));
+    world.step(guestcluster_simulator::world::Step::Upgrade(4));
     until(&mut world, |world| !is_held(world));
     let running = world.running();
     assert_eq!(

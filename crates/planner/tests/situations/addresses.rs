@@ -4,8 +4,8 @@ use guestcluster_api::labels;
 use guestcluster_api::spec::EndpointType;
 use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::observed::Probe;
-use guestcluster_testkit::build::{ClusterBuilder, cluster};
-use guestcluster_testkit::world::ReconcileFault;
+use guestcluster_simulator::build::{ClusterBuilder, cluster};
+use guestcluster_simulator::world::ReconcileFault;
 use rstest::rstest;
 
 use super::{prod, settled};

@@ -5,7 +5,7 @@ use guestcluster_api::restore::RestorePhase;
 use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::observed::{Observed, Probe};
 use guestcluster_planner::model::volumes::attachments::{Attachment, mismatches};
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::world::World;
 use rstest::rstest;
 use serde_json::json;
 

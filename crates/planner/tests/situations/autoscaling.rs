@@ -3,7 +3,7 @@
 #![cfg(test)]
 
 use guestcluster_capacity::Quantity;
-use guestcluster_testkit::world::{Step, World};
+use guestcluster_simulator::world::{Step, World};
 use rstest::rstest;
 use serde_json::{Value, json};
 

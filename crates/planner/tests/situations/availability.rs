@@ -11,8 +11,8 @@ use guestcluster_planner::facts::machines::recorded;
 use guestcluster_planner::fleet::maintenance::{EvictionStatus, eviction_status};
 use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::observed::{GuestPod, Observed, Probe};
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::{Fault, ReconcileFault, Step, World};
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::{Fault, ReconcileFault, Step, World};
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 

@@ -5,8 +5,8 @@ use guestcluster_api::labels;
 use guestcluster_api::spec::{CapacityPolicy, CapacityScope, CoLocation, GuestCluster};
 use guestcluster_capacity::Quantity;
 use guestcluster_planner::model::action::{Action, Kind, Plan};
-use guestcluster_testkit::build::guest_infra;
-use guestcluster_testkit::world::{ReconcileFault, World};
+use guestcluster_simulator::build::guest_infra;
+use guestcluster_simulator::world::{ReconcileFault, World};
 
 use super::{MAX_TICKS, assert_plan, prod, settled, until_planned, world};
 

@@ -11,7 +11,7 @@ use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::fleet::class::{refuse_restore, reject};
 use guestcluster_planner::model::revision::put_in_force;
 use guestcluster_planner::report::class::guest_status;
-use guestcluster_testkit::build::start;
+use guestcluster_simulator::build::start;
 use rstest::rstest;
 use serde_json::{Value, from_value, json};
 

@@ -12,7 +12,7 @@ use guestcluster_planner::fleet::class::{
 };
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::report::class::guest_status;
-use guestcluster_testkit::build::start;
+use guestcluster_simulator::build::start;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use rstest::rstest;
 use serde_json::{Value, from_value, json};

@@ -1,6 +1,6 @@
 //! Correcting the spec replaces control-plane machines whose Nodes are not ready.
 
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::world::World;
 use rstest::rstest;
 
 use super::{MAX_TICKS, prod, settled, until, world};

@@ -9,7 +9,7 @@ use guestcluster_planner::model::gateway::Route;
 use guestcluster_planner::model::observed::{Observed, Probe};
 use guestcluster_planner::plan::plan;
 use guestcluster_planner::report;
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::world::World;
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 use serde_json::{Value, json};

@@ -5,8 +5,8 @@
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::spec::{Rotation, RotationStep};
 use guestcluster_planner::model::action::Action;
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::{Step, World};
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::{Step, World};
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 

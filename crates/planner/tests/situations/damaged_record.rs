@@ -7,9 +7,9 @@ use std::sync::LazyLock;
 use guestcluster_api::labels::{HISTORY_UID, IMMUTABLE_SPEC, RECORD, RESTORE_STATUS, REVOCATIONS};
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_planner::lifecycle::record::holders;
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::pairs::settle;
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::pairs::settle;
+use guestcluster_simulator::world::World;
 use rstest::rstest;
 use serde_json::Value;
 

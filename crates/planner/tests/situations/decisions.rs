@@ -18,8 +18,8 @@ use guestcluster_planner::model::action::{Action, Plan};
 use guestcluster_planner::model::observed::{
     Etcd, EtcdMember, Guest, GuestNode, Observed, Probe, Vm, Vmi,
 };
-use guestcluster_testkit::build::{cluster, guest_infra};
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::build::{cluster, guest_infra};
+use guestcluster_simulator::world::World;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 
@@ -156,7 +156,7 @@ impl Snapshot {
     }
 
     fn evict(&mut self, name: &str) {
-        guestcluster_testkit::build::evict(&mut self.observed, name);
+        guestcluster_simulator::build::evict(&mut self.observed, name);
     }
 
     fn drain(&mut self, name: &str) {

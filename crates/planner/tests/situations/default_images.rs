@@ -10,7 +10,7 @@ use guestcluster_planner::manifests;
 use guestcluster_planner::manifests::csi::controller;
 use guestcluster_planner::model::action::Kind;
 use guestcluster_planner::model::desired::{Desired, Settings};
-use guestcluster_testkit::world::{Step, World};
+use guestcluster_simulator::world::{Step, World};
 use serde_json::{from_value, json};
 
 use super::{MAX_TICKS, prod, settled, world};

@@ -4,7 +4,7 @@ mod protection;
 
 use super::{assert_plan, prod, settled, until_planned};
 use guestcluster_planner::model::action::Action;
-use guestcluster_testkit::world::{ReconcileFault, Step, World};
+use guestcluster_simulator::world::{ReconcileFault, Step, World};
 
 fn deleted(mut world: World) -> World {
     world.step(Step::DisconnectGuest);

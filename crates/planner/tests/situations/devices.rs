@@ -5,8 +5,8 @@ use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::spec::{Device, DeviceKind};
 use guestcluster_capacity::Quantity;
 use guestcluster_planner::model::action::{Action, Kind, Plan};
-use guestcluster_testkit::build::{ClusterBuilder, cluster};
-use guestcluster_testkit::world::{ReconcileFault, World};
+use guestcluster_simulator::build::{ClusterBuilder, cluster};
+use guestcluster_simulator::world::{ReconcileFault, World};
 
 use super::{MAX_TICKS, assert_plan, world};
 

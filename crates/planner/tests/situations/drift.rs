@@ -10,8 +10,8 @@ use guestcluster_planner::manifests;
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::drift::{Finding, Managed, State};
 use guestcluster_planner::model::observed::Observed;
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::World;
 use rstest::rstest;
 use serde_json::json;
 

@@ -7,8 +7,8 @@ use guestcluster_planner::model::action::EtcdOperation::{self, Compact, Defragme
 use guestcluster_planner::model::observed::{
     AlarmKind, Etcd, EtcdAlarm, EtcdDatabase, Observed, Probe,
 };
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::World;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use rstest::rstest;
 

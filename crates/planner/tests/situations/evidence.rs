@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use guestcluster_planner::model::observed::{Observed, Probe};
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::world::World;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use rstest::rstest;
 use serde_json::json;

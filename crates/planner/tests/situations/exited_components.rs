@@ -2,7 +2,7 @@
 
 use guestcluster_api::quoted::omit;
 use guestcluster_planner::model::observed::{Observed, Probe};
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::world::World;
 use rstest::rstest;
 
 use super::{prod, settled, until, world};

@@ -1,7 +1,7 @@
 //! Certificates that expire, and an operator that wakes only when it has asked to.
 
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::{Step, World};
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::{Step, World};
 use k8s_openapi::jiff::SignedDuration;
 
 use super::settled;

@@ -6,8 +6,8 @@
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_planner::model::action::{Action, Kind, Plan};
 use guestcluster_planner::model::observed::{EtcdMember, Observed, Probe};
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::{ReconcileFault, Step, World};
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::{ReconcileFault, Step, World};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;

@@ -4,8 +4,8 @@ use super::{assert_plan, prod, settled, until, until_planned, world};
 use guestcluster_api::spec::{Disk, EndpointType};
 use guestcluster_planner::model::action::{Action, Kind, Object};
 use guestcluster_planner::model::observed::{Observed, Probe};
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::{Fault, ReconcileFault, Step, World};
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::{Fault, ReconcileFault, Step, World};
 
 /// Power-cycles a joining control-plane machine, before or after its promotion to voter.
 fn interrupted_join(voter: bool) -> World {

@@ -6,7 +6,7 @@ use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_planner::fleet::preview::{Change, preview};
 use guestcluster_planner::manifests;
 use guestcluster_planner::model::desired::{Desired, Settings};
-use guestcluster_testkit::build::{cluster, start};
+use guestcluster_simulator::build::{cluster, start};
 use rstest::rstest;
 use serde_json::{Value, from_value, json};
 

@@ -7,7 +7,7 @@ use guestcluster_planner::fleet::headroom;
 use guestcluster_planner::manifests::allocatable::allocatable;
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::n_plus_one::Fleet;
-use guestcluster_testkit::build::guest_infra;
+use guestcluster_simulator::build::guest_infra;
 use rstest::rstest;
 
 use super::prod;

@@ -4,7 +4,7 @@
 
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_planner::model::action::Action;
-use guestcluster_testkit::world::{Fault, ReconcileFault, Step, World};
+use guestcluster_simulator::world::{Fault, ReconcileFault, Step, World};
 use k8s_openapi::jiff::SignedDuration;
 
 use super::spec::{assert_has, condition};

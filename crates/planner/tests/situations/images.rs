@@ -88,7 +88,7 @@ fn a_guest_of_the_first_release_keeps_its_golden_image() {
     );
     let mut world = settled(guest(&shared));
     world.edit(|guest| guest.spec.control_plane.replicas = 3);
-    world.reconcile(guestcluster_testkit::world::ReconcileFault::None);
+    world.reconcile(guestcluster_simulator::world::ReconcileFault::None);
     let mut observed = world.observe();
     let image = observed.disks.remove(&name(&shared)).unwrap();
     observed.disks.insert(name(&plain), image);
@@ -156,7 +156,7 @@ fn a_host_local_image_is_copied() {
 
 #[test]
 fn old_image_stays_until_the_new_one_is_imported() {
-    let images = |world: &guestcluster_testkit::world::World| {
+    let images = |world: &guestcluster_simulator::world::World| {
         world
             .object_names()
             .iter()
@@ -164,7 +164,7 @@ fn old_image_stays_until_the_new_one_is_imported() {
             .count()
     };
     let mut world = super::settled(super::cluster("prod").build()).with_controllers();
-    world.set(guestcluster_testkit::world::Fault::ImageBroken, true);
+    world.set(guestcluster_simulator::world::Fault::ImageBroken, true);
     world.edit(|cluster| cluster.spec.image.registry = Some("example.com/node:2".to_owned()));
     world.run_until(20, |_, _| false);
     assert_eq!(images(&world), 2);

@@ -3,7 +3,7 @@
 use guestcluster_placement::VolumeAffinity;
 use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::observed::{Probe, Vmi, Volume};
-use guestcluster_testkit::world::{Fault, World};
+use guestcluster_simulator::world::{Fault, World};
 use k8s_openapi::jiff::SignedDuration;
 use serde_json::{Value, json};
 

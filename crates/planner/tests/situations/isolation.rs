@@ -9,7 +9,7 @@ use guestcluster_planner::model::action::{Action, Kind};
 use guestcluster_planner::model::cidr::Cidr;
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::observed::{Observed, Probe};
-use guestcluster_testkit::world::{ReconcileFault, World};
+use guestcluster_simulator::world::{ReconcileFault, World};
 use k8s_openapi::api::networking::v1::NetworkPolicySpec;
 use rstest::rstest;
 use serde_json::{Value, json};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use guestcluster_testkit::world::Step;
+use guestcluster_simulator::world::Step;
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 

@@ -4,7 +4,7 @@
 
 use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::observed::{Components, Observed, Refusal};
-use guestcluster_testkit::world::{ReconcileFault, World};
+use guestcluster_simulator::world::{ReconcileFault, World};
 use rstest::rstest;
 
 use super::spec::{assert_has, condition};

@@ -10,7 +10,7 @@ use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::digest::RENDER;
 use guestcluster_planner::model::drift::Managed;
 use guestcluster_planner::model::observed::Probe;
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::world::World;
 use rstest::rstest;
 use serde_json::{Value, json};
 

@@ -13,8 +13,8 @@ use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::load_balancers::guest_service::{GuestService, ServiceStatus};
 use guestcluster_planner::model::load_balancers::limits::Limits;
 use guestcluster_planner::model::observed::Probe;
-use guestcluster_testkit::build::{ClusterBuilder, cluster};
-use guestcluster_testkit::world::{Fault, ReconcileFault, World};
+use guestcluster_simulator::build::{ClusterBuilder, cluster};
+use guestcluster_simulator::world::{Fault, ReconcileFault, World};
 use rstest::rstest;
 use serde_json::{Value, json};
 

@@ -6,8 +6,8 @@ use guestcluster_api::requests::Request;
 use guestcluster_api::spec::GuestClusterSpec;
 use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::observed::{Observed, Probe};
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::{Step, World};
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::{Step, World};
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 

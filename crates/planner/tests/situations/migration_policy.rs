@@ -4,7 +4,7 @@
 
 use super::{prod, settled, until, until_planned, world};
 use guestcluster_planner::model::action::{Action, Kind};
-use guestcluster_testkit::world::{Fault, ReconcileFault, World};
+use guestcluster_simulator::world::{Fault, ReconcileFault, World};
 
 const POLICY: &str = "tenant-a.prod";
 

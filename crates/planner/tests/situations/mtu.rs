@@ -6,7 +6,7 @@ use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::mtu::Measurement;
 use guestcluster_planner::model::observed::Probe;
 use guestcluster_planner::{manifests, report};
-use guestcluster_testkit::build::cluster;
+use guestcluster_simulator::build::cluster;
 use rstest::rstest;
 
 use super::settled;

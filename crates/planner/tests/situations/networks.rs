@@ -11,7 +11,7 @@ use guestcluster_planner::facts::machines::recorded;
 use guestcluster_planner::model::action::{Action, Kind};
 use guestcluster_planner::model::networks::{AddressClaim, NicRecord};
 use guestcluster_planner::model::observed::Probe;
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::world::World;
 use rstest::rstest;
 use serde_json::{Value, from_value, json};
 

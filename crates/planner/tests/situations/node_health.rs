@@ -4,9 +4,9 @@
 
 use guestcluster_api::spec::KubeletCertificates;
 use guestcluster_planner::model::observed::Observed;
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::pairs::settle;
-use guestcluster_testkit::world::{ReconcileFault, World};
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::pairs::settle;
+use guestcluster_simulator::world::{ReconcileFault, World};
 use rstest::rstest;
 
 use super::spec::condition;

@@ -3,8 +3,8 @@
 use guestcluster_planner::facts::node_update::parse_taint;
 use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::node_update::NodeUpdate;
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::World;
 
 use super::spec::{assert_has, condition};
 use super::{MAX_TICKS, settled, until, world};

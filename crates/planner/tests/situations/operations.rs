@@ -5,8 +5,8 @@
 use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::spec::DiskPolicy;
-use guestcluster_testkit::pairs::{guest, settle};
-use guestcluster_testkit::world::{Fault, RestoreKind, Step, World};
+use guestcluster_simulator::pairs::{guest, settle};
+use guestcluster_simulator::world::{Fault, RestoreKind, Step, World};
 use rstest::rstest;
 
 use super::spec::{assert_has, condition};

@@ -6,8 +6,8 @@ use guestcluster_api::spec::GuestClusterSpec;
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::report;
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::ReconcileFault;
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::ReconcileFault;
 use rstest::rstest;
 
 use super::settled;

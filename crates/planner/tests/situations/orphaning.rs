@@ -6,7 +6,7 @@ use guestcluster_planner::manifests;
 use guestcluster_planner::model::action::{Action, Plan};
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::observed::{Observed, Predecessor, Probe};
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::world::World;
 
 use super::{prod, settled, world};
 
@@ -158,6 +158,6 @@ fn classed_guest_records_its_immutable_fields_once() {
         class.requested = Some(cluster.spec.clone().into());
     });
     assert_eq!(kinds(&world, &world.observe()), ["Annotate"; 2]);
-    world.reconcile(guestcluster_testkit::world::ReconcileFault::None);
+    world.reconcile(guestcluster_simulator::world::ReconcileFault::None);
     assert!(kinds(&world, &world.observe()).is_empty());
 }

@@ -1,7 +1,7 @@
 //! VMs that KubeVirt has paused for an I/O error or for a user.
 
 use guestcluster_planner::model::observed::Pause;
-use guestcluster_testkit::world::{Fault, ReconcileFault, World};
+use guestcluster_simulator::world::{Fault, ReconcileFault, World};
 use rstest::rstest;
 
 use super::spec::{assert_has, condition};

@@ -4,7 +4,7 @@ use super::requests::assert_says;
 use super::{assert_plan, prod, until_planned, world};
 use guestcluster_api::spec::{GuestClusterSpec, NodeFile};
 use guestcluster_planner::model::action::Action;
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::world::World;
 
 /// Returns a cluster with its finalizer, after applying `change` to the infrastructure.
 fn with_infra(change: impl FnOnce(&mut World)) -> World {

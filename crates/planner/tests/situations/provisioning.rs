@@ -3,8 +3,8 @@
 use super::{assert_plan, prod, settled, until, until_planned, world};
 use guestcluster_api::spec::{Profile, Topology};
 use guestcluster_planner::model::action::Action;
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::Fault;
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::Fault;
 
 #[test]
 fn adds_finalizer_first() {
@@ -27,7 +27,7 @@ fn waits_for_load_balancer_address() {
     world.set(Fault::NoLoadBalancer, true);
     for _ in 0..5 {
         world.advance(1);
-        world.reconcile(guestcluster_testkit::world::ReconcileFault::None);
+        world.reconcile(guestcluster_simulator::world::ReconcileFault::None);
     }
     assert_plan!("endpoint_pending", world);
 }
@@ -38,7 +38,7 @@ fn reports_failed_image_import() {
     world.set(Fault::ImageBroken, true);
     for _ in 0..10 {
         world.advance(1);
-        world.reconcile(guestcluster_testkit::world::ReconcileFault::None);
+        world.reconcile(guestcluster_simulator::world::ReconcileFault::None);
     }
     assert_plan!("image_import_fails", world);
 }

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
-use guestcluster_testkit::world::{ReconcileFault, World};
+use guestcluster_simulator::world::{ReconcileFault, World};
 use rstest::rstest;
 use serde_json::{Value, json};
 

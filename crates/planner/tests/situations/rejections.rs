@@ -1,7 +1,7 @@
 //! Writes that an API server keeps rejecting.
 
 use guestcluster_planner::model::action::Action;
-use guestcluster_testkit::world::ReconcileFault;
+use guestcluster_simulator::world::ReconcileFault;
 use rstest::rstest;
 use serde_json::json;
 

@@ -4,7 +4,7 @@
 use guestcluster_api::conditions::Reason;
 use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::observed::{GuestPod, Observed, Probe};
-use guestcluster_testkit::world::{ReconcileFault, World};
+use guestcluster_simulator::world::{ReconcileFault, World};
 use k8s_openapi::jiff::SignedDuration;
 
 use super::{MAX_TICKS, prod, settled, until_planned};

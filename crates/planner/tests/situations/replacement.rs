@@ -4,9 +4,9 @@ use guestcluster_api::names::endpoint_service;
 use guestcluster_api::spec::Topology;
 use guestcluster_planner::model::action::{Action, Blocker, Kind};
 use guestcluster_planner::model::observed::{Observed, Probe};
-use guestcluster_testkit::build::{cluster, guest_infra};
-use guestcluster_testkit::model::RECONCILE;
-use guestcluster_testkit::world::{Step, Transition, World};
+use guestcluster_simulator::build::{cluster, guest_infra};
+use guestcluster_simulator::model::RECONCILE;
+use guestcluster_simulator::world::{Step, Transition, World};
 use rstest::rstest;
 
 use super::{MAX_TICKS, prod, settled, world};
@@ -157,7 +157,7 @@ fn evicts_one_of_five_despite_dead_host() {
     let mut observed = world.observe();
     let vmi = observed.vmis.get_mut("prod-cp-1").unwrap();
     vmi.evicted_since = Some(world.now());
-    guestcluster_testkit::build::evict(&mut observed, "prod-cp-1");
+    guestcluster_simulator::build::evict(&mut observed, "prod-cp-1");
     let (plan, _) = world.dry_run_with(&observed);
     let removes = |blocker: &&Blocker| blocker.message.starts_with("Evicting prod-cp-1");
     let reported = plan.blockers.iter().find(removes).unwrap();

@@ -10,8 +10,8 @@ use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::requests::Request::{self, Replace, Restart};
 use guestcluster_planner::model::action::Action;
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::{ReconcileFault, RestoreKind, Step, World};
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::{ReconcileFault, RestoreKind, Step, World};
 use rstest::rstest;
 
 use super::{MAX_TICKS, settled, until, until_planned};
@@ -138,7 +138,7 @@ fn cancelling_during_an_eviction_removes_no_other_machine(
     let parallel = serde_json::json!({ "maxUnavailable": 2 });
     world.edit(|guest| guest.spec.workers[0].rollout = serde_json::from_value(parallel).unwrap());
     let mut observed = world.observe();
-    guestcluster_testkit::build::evict(&mut observed, evicted);
+    guestcluster_simulator::build::evict(&mut observed, evicted);
     let removals = world.dry_run_with(&observed).0.removals.unwrap();
     assert!(
         removals.keys().all(|name| name == "prod-general-3"),

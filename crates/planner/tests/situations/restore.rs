@@ -13,7 +13,7 @@ use guestcluster_api::restore::RestoreRequest;
 use guestcluster_api::spec::CapacityPolicy;
 use guestcluster_planner::model::action::{Action, EtcdOperation};
 use guestcluster_planner::model::observed::{AlarmKind, Etcd, EtcdAlarm, Probe};
-use guestcluster_testkit::world::{Fault, ReconcileFault, Step, World};
+use guestcluster_simulator::world::{Fault, ReconcileFault, Step, World};
 
 use super::{MAX_TICKS, prod, settled, until, until_planned};
 

@@ -4,9 +4,9 @@
 
 use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_testkit::pairs::settle;
-use guestcluster_testkit::world::Step::{AddClass, CancelRestore, Inject, Restore};
-use guestcluster_testkit::world::{Fault, RestoreKind, World};
+use guestcluster_simulator::pairs::settle;
+use guestcluster_simulator::world::Step::{AddClass, CancelRestore, Inject, Restore};
+use guestcluster_simulator::world::{Fault, RestoreKind, World};
 use rstest::rstest;
 
 use super::operations::{MACHINES, after, play};

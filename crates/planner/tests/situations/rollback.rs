@@ -3,8 +3,8 @@
 #![cfg(test)]
 
 use guestcluster_api::labels;
-use guestcluster_testkit::pairs::{self, Operation, settle};
-use guestcluster_testkit::world::{Step, World};
+use guestcluster_simulator::pairs::{self, Operation, settle};
+use guestcluster_simulator::world::{Step, World};
 use rstest::rstest;
 use serde_json::{Value, from_value, json};
 

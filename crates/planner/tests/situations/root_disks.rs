@@ -2,7 +2,7 @@
 
 use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::observed::Probe;
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::world::World;
 use rstest::rstest;
 use serde_json::{Value, json};
 

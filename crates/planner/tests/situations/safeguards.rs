@@ -2,8 +2,8 @@
 
 use guestcluster_planner::model::action::{Action, Kind};
 use guestcluster_planner::model::observed::{GuestNode, GuestPod, Observed, Probe};
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::{ReconcileFault, Step, World};
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::{ReconcileFault, Step, World};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
@@ -107,7 +107,7 @@ fn bootstrap_retries_back_off() {
 
 #[test]
 fn surplus_learner_without_vm_is_not_recreated() {
-    let mut world = guestcluster_testkit::world::World::new(1, prod().build());
+    let mut world = guestcluster_simulator::world::World::new(1, prod().build());
     super::until(&mut world, |world| world.learner() == Some("prod-cp-2"));
     world.edit(|cluster| cluster.spec.control_plane.replicas = 1);
     let removes = |action: &Action| matches!(action, Action::RemoveEtcdMember { .. });

@@ -4,8 +4,8 @@ use guestcluster_planner::facts::machines::recorded;
 use guestcluster_planner::fleet::preview::{Change, preview};
 use guestcluster_planner::model::action::Plan;
 use guestcluster_planner::model::desired::{Desired, Settings};
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::World;
 use rstest::rstest;
 
 use super::{prod, settled, until};
@@ -57,7 +57,7 @@ fn rollout_starts_with_cordoned_worker() {
 #[case::booting_worker(|size| cluster("prod").workers("w", size), 2, "prod-w-2", "Booting")]
 #[case::failed_member(|size| cluster("prod").control_plane(size), 3, "prod-cp-2", "Failed")]
 fn scaling_back_removes_the_new_machine_as_previewed(
-    #[case] guest: fn(i32) -> guestcluster_testkit::build::ClusterBuilder,
+    #[case] guest: fn(i32) -> guestcluster_simulator::build::ClusterBuilder,
     #[case] size: i32,
     #[case] new: &str,
     #[case] phase: &str,

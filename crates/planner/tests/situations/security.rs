@@ -8,9 +8,9 @@ use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::observed::Observed;
 use guestcluster_planner::model::security::SecurityAction;
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::pairs::settle;
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::pairs::settle;
+use guestcluster_simulator::world::World;
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 

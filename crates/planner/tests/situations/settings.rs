@@ -5,7 +5,7 @@
 use guestcluster_planner::manifests;
 use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::desired::{Desired, Settings};
-use guestcluster_testkit::world::ReconcileFault;
+use guestcluster_simulator::world::ReconcileFault;
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 use serde_json::{Value, json};

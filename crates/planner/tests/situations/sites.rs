@@ -14,7 +14,7 @@ use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::site::alteration::Guarantees;
 use guestcluster_planner::model::site::eviction::DRAIN_TAINT;
 use guestcluster_planner::model::site::load_balancing::LoadBalancing;
-use guestcluster_testkit::world::{Fault, ReconcileFault, Step, World};
+use guestcluster_simulator::world::{Fault, ReconcileFault, Step, World};
 use rstest::rstest;
 use serde_json::{from_value, json};
 

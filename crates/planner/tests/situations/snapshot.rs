@@ -2,7 +2,7 @@
 
 use guestcluster_planner::facts::machines::recorded;
 use guestcluster_planner::model::action::{Blocker, Plan, Requeue};
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::world::World;
 
 /// Renders the plan and status that a reconcile would produce now.
 pub fn render(world: &World) -> String {

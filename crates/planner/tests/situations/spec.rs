@@ -5,8 +5,8 @@
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_planner::model::action::{Action, Plan};
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::{ReconcileFault, World};
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::{ReconcileFault, World};
 use serde_json::{Value, json};
 
 /// A guest with one control-plane machine, after a merge patch of its spec.

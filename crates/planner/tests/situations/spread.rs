@@ -2,8 +2,8 @@
 
 #![cfg(test)]
 
-use guestcluster_testkit::build::guest_infra;
-use guestcluster_testkit::world::{ReconcileFault, Step, World};
+use guestcluster_simulator::build::guest_infra;
+use guestcluster_simulator::world::{ReconcileFault, Step, World};
 use rstest::rstest;
 use serde_json::{Value, json};
 

@@ -7,8 +7,8 @@ use guestcluster_api::spec::GuestClusterSpec;
 use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::observed::Observed;
-use guestcluster_testkit::build::{cluster, guest_infra};
-use guestcluster_testkit::world::{ReconcileFault, Step, World};
+use guestcluster_simulator::build::{cluster, guest_infra};
+use guestcluster_simulator::world::{ReconcileFault, Step, World};
 use rstest::rstest;
 
 use super::{MAX_TICKS, settled, until, until_planned};

@@ -2,7 +2,7 @@
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_planner::model::observed::{Observed, Vmi};
-use guestcluster_testkit::world::{Fault, World};
+use guestcluster_simulator::world::{Fault, World};
 
 use super::spec::{assert_has, condition};
 use super::{prod, settled, until, world};

@@ -2,8 +2,8 @@
 
 use guestcluster_api::labels;
 use guestcluster_api::spec::Disk;
-use guestcluster_testkit::build::guest_infra;
-use guestcluster_testkit::world::Fault;
+use guestcluster_simulator::build::guest_infra;
+use guestcluster_simulator::world::Fault;
 
 use super::{MAX_TICKS, ReconcileFault, World, assert_plan, prod, settled, world};
 

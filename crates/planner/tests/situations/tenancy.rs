@@ -9,8 +9,8 @@ use guestcluster_planner::facts::n_plus_one;
 use guestcluster_planner::facts::n_plus_one::unscheduled_machine;
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::n_plus_one::{Fleet, FleetView};
-use guestcluster_testkit::build::{cluster, guest_infra};
-use guestcluster_testkit::world::ReconcileFault;
+use guestcluster_simulator::build::{cluster, guest_infra};
+use guestcluster_simulator::world::ReconcileFault;
 use serde_json::json;
 
 use super::spec::{assert_has, condition, guest, objects};

@@ -4,7 +4,7 @@
 
 use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::observed::Observed;
-use guestcluster_testkit::world::{Fault, ReconcileFault, Step, World};
+use guestcluster_simulator::world::{Fault, ReconcileFault, Step, World};
 use k8s_openapi::jiff::Timestamp;
 
 use super::{MAX_TICKS, cluster, prod, settled, until, until_planned, world};

@@ -4,7 +4,7 @@ use guestcluster_api::conditions::Reason;
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::observed::{PodCounts, Probe};
 use guestcluster_planner::model::version::is_minor_upgrade;
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::world::World;
 use rstest::rstest;
 
 use super::spec::{assert_has, condition};
@@ -69,7 +69,7 @@ fn old_etcd_holds_the_upgrade_to_v1_34(
     assert!(world.run_until_settled(super::MAX_TICKS));
     world.edit(|cluster| version.clone_into(&mut cluster.spec.version));
     // Reserves the surge machine's name, and taints the Nodes.
-    world.reconcile(guestcluster_testkit::world::ReconcileFault::None);
+    world.reconcile(guestcluster_simulator::world::ReconcileFault::None);
     let mut observed = world.observe();
     if let Probe::Known(etcd) = &mut observed.etcd {
         for (member, version) in etcd.members.iter_mut().zip(members) {

@@ -6,8 +6,8 @@ use guestcluster_api::spec::Image;
 use guestcluster_planner::fleet::upkeep::{Concern, concerns, draining, rollout_progress};
 use guestcluster_planner::manifests;
 use guestcluster_planner::model::desired::{Desired, Settings};
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::{Step, World};
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::{Step, World};
 use k8s_openapi::jiff::SignedDuration;
 use serde_json::{Value, from_value, json};
 

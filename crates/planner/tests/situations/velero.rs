@@ -3,7 +3,7 @@
 
 use guestcluster_api::spec::DiskPolicy;
 use guestcluster_planner::model::action::Action;
-use guestcluster_testkit::world::{Step, World};
+use guestcluster_simulator::world::{Step, World};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;

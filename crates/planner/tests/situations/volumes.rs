@@ -11,7 +11,7 @@ use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::observed::{GuestPod, Observed, Predecessor};
 use guestcluster_planner::model::pod_ids::PodIds;
 use guestcluster_planner::model::volumes::{EXPANSION_GATE, HOTPLUG_GATE};
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::world::World;
 use rstest::rstest;
 use serde_json::{Value, json};
 

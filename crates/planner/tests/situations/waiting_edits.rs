@@ -7,9 +7,9 @@ use guestcluster_api::requests::Request;
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::observed::Probe;
-use guestcluster_testkit::pairs::settle;
-use guestcluster_testkit::world::Step::CloseWindow;
-use guestcluster_testkit::world::{Fault, Fleet, RestoreKind, Step, World};
+use guestcluster_simulator::pairs::settle;
+use guestcluster_simulator::world::Step::CloseWindow;
+use guestcluster_simulator::world::{Fault, Fleet, RestoreKind, Step, World};
 use rstest::rstest;
 use serde_json::{Value, from_value, json};
 

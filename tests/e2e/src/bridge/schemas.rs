@@ -86,7 +86,7 @@ async fn replace_crds(env: &TestEnv, crds: &[Value]) -> anyhow::Result<()> {
     env.kubectl_with(&["replace", "-f", "-"], &list.to_string())
         .await?;
     tokio::time::sleep(Duration::from_secs(
-        2 * guestcluster_foreign::capk::contract::POLL_SECONDS,
+        2 * guestcluster_external_apis::capk::contract::POLL_SECONDS,
     ))
     .await;
     Ok(())

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use guestcluster_foreign::kubevirt::VirtualMachine;
+use guestcluster_external_apis::kubevirt::VirtualMachine;
 use kube::Api;
 use kube::api::DeleteParams;
 use serde_json::{Value, json};

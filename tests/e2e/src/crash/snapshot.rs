@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::{labels, names};
+use guestcluster_external_apis::kubevirt::MigrationPolicy;
 use guestcluster_fake_guest::world::World;
-use guestcluster_foreign::kubevirt::MigrationPolicy;
 use kube::api::ListParams;
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::{Api, ResourceExt};

@@ -7,8 +7,8 @@ use anyhow::Context as _;
 use guestcluster_api::host_maintenance::{
     HostMaintenance, HostMaintenanceStatus, MaintenancePhase, MaintenanceState,
 };
-use guestcluster_foreign::core::HostNode;
-use guestcluster_foreign::kubevirt::VirtualMachineInstance;
+use guestcluster_external_apis::core::HostNode;
+use guestcluster_external_apis::kubevirt::VirtualMachineInstance;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! A Converged guest grows by a worker pool.
 
 use anyhow::{Result, ensure};
-use guestcluster_shell::prober::Prober;
+use guestcluster_runtime::prober::Prober;
 use serde_json::json;
 
 use super::drain::drain;

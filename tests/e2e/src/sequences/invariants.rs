@@ -12,8 +12,8 @@ use guestcluster_api::backup::{BackupPhase, GuestClusterBackup};
 use guestcluster_api::labels;
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::spec::{DiskPolicy, GuestCluster};
+use guestcluster_external_apis::cdi::DataVolume;
 use guestcluster_fake_guest::{Admission, Interceptor, Outcome};
-use guestcluster_foreign::cdi::DataVolume;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ApiResource, DynamicObject, ListParams};
@@ -328,7 +328,7 @@ impl Sequence<'_> {
     }
 
     async fn check_machines(&mut self) -> Result<()> {
-        let kind = ApiResource::erase::<guestcluster_foreign::kubevirt::VirtualMachine>(&());
+        let kind = ApiResource::erase::<guestcluster_external_apis::kubevirt::VirtualMachine>(&());
         let api = Api::<DynamicObject>::namespaced_with(
             self.guest.env.client(),
             self.guest.namespace,

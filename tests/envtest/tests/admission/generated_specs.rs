@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::model::desired::{Desired, Settings};
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::world::World;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedMutRandom, IndexedRandom, IteratorRandom};
 use rand::{RngExt, SeedableRng};

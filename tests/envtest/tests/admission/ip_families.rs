@@ -6,8 +6,8 @@ use std::net::Ipv4Addr;
 use guestcluster_planner::model::action::{Action, Kind};
 use guestcluster_planner::model::load_balancers::guest_service::GuestService;
 use guestcluster_planner::model::load_balancers::limits::Limits;
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::{ReconcileFault, World};
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::{ReconcileFault, World};
 use serde_json::{Value, from_value, json};
 
 use crate::admission::cluster::Cluster;

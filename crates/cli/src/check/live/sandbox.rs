@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use guestcluster_api::spec::Image;
-use guestcluster_shell::error::is_absent;
+use guestcluster_runtime::error::is_absent;
 use k8s_openapi::api::core::v1::{Event, Namespace, Pod};
 use kube::api::{DeleteParams, DynamicObject, ListParams, LogParams, PostParams};
 use kube::{Api, Client, ResourceExt};

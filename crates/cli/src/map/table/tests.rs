@@ -1,6 +1,6 @@
 //! Snapshot tests of the table.
 
-use guestcluster_foreign::core::HostNode;
+use guestcluster_external_apis::core::HostNode;
 use guestcluster_planner::facts::inventory::{Link, State};
 use serde_json::json;
 

@@ -1,7 +1,7 @@
 //! Finds the error or the progress in a DataVolume's status.
 
 use guestcluster_api::labels;
-use guestcluster_foreign::cdi::{DataVolume, DataVolumeStatus};
+use guestcluster_external_apis::cdi::{DataVolume, DataVolumeStatus};
 use guestcluster_planner::model::observed::Disk;
 use guestcluster_planner::model::volumes::{CLONE_TYPE, FULL_COPY};
 use k8s_openapi::jiff::Timestamp;

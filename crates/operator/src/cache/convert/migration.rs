@@ -4,8 +4,8 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use guestcluster_api::labels;
-use guestcluster_foreign::core::LauncherPod;
-use guestcluster_foreign::kubevirt::{
+use guestcluster_external_apis::core::LauncherPod;
+use guestcluster_external_apis::kubevirt::{
     self as kubevirt, VirtualMachineInstance, VirtualMachineInstanceMigration, VmCondition,
 };
 use guestcluster_planner::facts::inventory;

@@ -2,9 +2,9 @@
 
 use std::fmt::Debug;
 
-use guestcluster_foreign::cdi::DataVolume;
-use guestcluster_foreign::core::{LauncherPod, SlimService};
-use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
+use guestcluster_external_apis::cdi::DataVolume;
+use guestcluster_external_apis::core::{LauncherPod, SlimService};
+use guestcluster_external_apis::kubevirt::{VirtualMachine, VirtualMachineInstance};
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::PartialObjectMeta;
 use serde::Serialize;

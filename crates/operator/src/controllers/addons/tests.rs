@@ -8,7 +8,7 @@ use guestcluster_api::labels::ADDON_SOURCE;
 use guestcluster_envtest::{Server, tools};
 use guestcluster_planner::features::addons::guest_objects::GuestObjects;
 use guestcluster_planner::model::addons::{Addon, Request, Source};
-use guestcluster_shell::apply::Writer;
+use guestcluster_runtime::apply::Writer;
 use serde_json::{Value, json};
 
 use super::*;

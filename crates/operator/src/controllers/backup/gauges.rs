@@ -8,9 +8,9 @@ use guestcluster_api::backup::GuestClusterBackup;
 use guestcluster_api::conditions::Reason;
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::features::backup::{self, History};
-use guestcluster_shell::clock::now;
-use guestcluster_shell::metrics::Sink;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::clock::now;
+use guestcluster_runtime::metrics::Sink;
+use guestcluster_runtime::store::NamespacedName;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::cache::backups::StorageChecks;
@@ -91,7 +91,7 @@ fn emit(
 
 #[cfg(test)]
 mod tests {
-    use guestcluster_shell::metrics::Metrics;
+    use guestcluster_runtime::metrics::Metrics;
     use rstest::rstest;
     use serde_json::{Value, from_value, json};
 

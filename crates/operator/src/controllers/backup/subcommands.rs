@@ -15,7 +15,7 @@ use guestcluster_backup::etcd::Tls;
 use guestcluster_backup::task::{self, Source};
 use guestcluster_backup::{Keys, Store, earlier, rehearsal, restore};
 use guestcluster_planner::features::backup::pod::DOWNLOAD_PORT;
-use guestcluster_shell::clock::now;
+use guestcluster_runtime::clock::now;
 use serde::de::DeserializeOwned;
 
 const TERMINATION_LOG: &str = "/dev/termination-log";

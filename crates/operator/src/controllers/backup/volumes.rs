@@ -2,11 +2,11 @@
 
 use guestcluster_api::backup::GuestClusterBackup;
 use guestcluster_api::labels;
-use guestcluster_foreign::snapshot::VolumeSnapshot;
+use guestcluster_external_apis::snapshot::VolumeSnapshot;
 use guestcluster_planner::facts::backup;
 use guestcluster_planner::features::backup::{Input, volumes};
-use guestcluster_shell::error::{Class, Classify};
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::error::{Class, Classify};
+use guestcluster_runtime::store::NamespacedName;
 use serde_json::Value;
 
 use super::Reconcile;

@@ -1,13 +1,13 @@
 //! Makes the writes of a bake.
 
 use guestcluster_api::labels;
-use guestcluster_foreign::cdi::DataVolume;
-use guestcluster_foreign::kubevirt::VirtualMachine;
+use guestcluster_external_apis::cdi::DataVolume;
+use guestcluster_external_apis::kubevirt::VirtualMachine;
 use guestcluster_planner::fleet::baking::Write;
 use guestcluster_planner::model::action::Kind;
-use guestcluster_shell::apply::Target;
-use guestcluster_shell::clock::monotonic;
-use guestcluster_shell::expectations::Expectations;
+use guestcluster_runtime::apply::Target;
+use guestcluster_runtime::clock::monotonic;
+use guestcluster_runtime::expectations::Expectations;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use kube::api::PropagationPolicy;

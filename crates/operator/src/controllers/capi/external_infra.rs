@@ -1,7 +1,7 @@
 //! Connections to external infrastructure clusters (`infraClusterSecretRef`).
 //!
 //! # Guarantees
-//! - Kubeconfigs are untrusted input: see [`guestcluster_shell::kubeconfig`].
+//! - Kubeconfigs are untrusted input: see [`guestcluster_runtime::kubeconfig`].
 //! - Objects in an unreachable cluster are unknown, not absent.
 //! - A connection outlives its deleted Secret until the operator restarts.
 //! - A cluster is watched while in use and probed every [`POLL_INTERVAL`]. A changed Secret causes
@@ -11,11 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use guestcluster_foreign::capk::SecretReference;
+use guestcluster_external_apis::capk::SecretReference;
 use guestcluster_pki::SecretData;
-use guestcluster_shell::apply::Writer;
-use guestcluster_shell::kubeconfig;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::apply::Writer;
+use guestcluster_runtime::kubeconfig;
+use guestcluster_runtime::store::NamespacedName;
 use kube::Client;
 use tokio::task::JoinSet;
 use tracing::{info, warn};
@@ -236,7 +236,7 @@ impl Monitor {
         config.connect_timeout = Some(CONNECT_TIMEOUT);
         let namespace = credentials.namespace.clone();
         let namespace = namespace.unwrap_or_else(|| config.default_namespace.clone());
-        let client = guestcluster_shell::client::connect(&config);
+        let client = guestcluster_runtime::client::connect(&config);
         let client = client.map_err(|error| self.connection_error(&error.to_string()))?;
         Ok((client, namespace))
     }

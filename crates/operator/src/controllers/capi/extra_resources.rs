@@ -1,10 +1,10 @@
 //! Extra resources that are deleted with their Cluster. Listing them once is cheaper than a watch.
 
 use guestcluster_api::labels;
-use guestcluster_bridge::capi as names;
-use guestcluster_bridge::serve::observed::{ExtraKind, Target};
+use guestcluster_cluster_api::capi as names;
+use guestcluster_cluster_api::serve::observed::{ExtraKind, Target};
 use guestcluster_planner::model::observed::Probe;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::store::NamespacedName;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{ConfigMap, ServiceAccount};
 use k8s_openapi::api::rbac::v1::{Role, RoleBinding};

@@ -1,14 +1,14 @@
 //! Clients for Cluster API guests, built from their kubeconfig Secrets.
 //!
-//! Kubeconfigs are untrusted input: see [`guestcluster_shell::kubeconfig`].
+//! Kubeconfigs are untrusted input: see [`guestcluster_runtime::kubeconfig`].
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use guestcluster_bridge::capi::KUBECONFIG_KEY;
-use guestcluster_shell::clock::monotonic;
-use guestcluster_shell::kubeconfig;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_cluster_api::capi::KUBECONFIG_KEY;
+use guestcluster_runtime::clock::monotonic;
+use guestcluster_runtime::kubeconfig;
+use guestcluster_runtime::store::NamespacedName;
 use kube::{Client, Config};
 
 use crate::error::Error;

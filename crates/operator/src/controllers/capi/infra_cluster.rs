@@ -1,14 +1,14 @@
 //! Caches and writes for a cluster that runs VMs: the local cluster or an external one.
 
 use guestcluster_api::labels;
-use guestcluster_bridge::capi as names;
-use guestcluster_bridge::serve::observed::Target;
-use guestcluster_foreign::core::{LauncherPod, SlimService};
-use guestcluster_foreign::kubevirt::{VirtualMachine, VirtualMachineInstance};
-use guestcluster_shell::apply::{self, Deleted, Writer};
-use guestcluster_shell::clock::monotonic;
-use guestcluster_shell::expectations::Expectations;
-use guestcluster_shell::store::{NamespacedName, Store};
+use guestcluster_cluster_api::capi as names;
+use guestcluster_cluster_api::serve::observed::Target;
+use guestcluster_external_apis::core::{LauncherPod, SlimService};
+use guestcluster_external_apis::kubevirt::{VirtualMachine, VirtualMachineInstance};
+use guestcluster_runtime::apply::{self, Deleted, Writer};
+use guestcluster_runtime::clock::monotonic;
+use guestcluster_runtime::expectations::Expectations;
+use guestcluster_runtime::store::{NamespacedName, Store};
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{ListParams, PropagationPolicy};
 use kube::core::PartialObjectMeta;

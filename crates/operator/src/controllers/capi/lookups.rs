@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use futures::{StreamExt, stream};
-use guestcluster_bridge::serve::action::RETRY_BACKOFF;
-use guestcluster_bridge::serve::observed::{Machine, Observed};
-use guestcluster_bridge::serve::user_data::Content;
-use guestcluster_bridge::serve::{DISK_POLL, pending_disks};
-use guestcluster_foreign::cdi::DataVolume;
-use guestcluster_shell::clock::{Instant, monotonic};
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_cluster_api::serve::action::RETRY_BACKOFF;
+use guestcluster_cluster_api::serve::observed::{Machine, Observed};
+use guestcluster_cluster_api::serve::user_data::Content;
+use guestcluster_cluster_api::serve::{DISK_POLL, pending_disks};
+use guestcluster_external_apis::cdi::DataVolume;
+use guestcluster_runtime::clock::{Instant, monotonic};
+use guestcluster_runtime::store::NamespacedName;
 use tracing::debug;
 
 use super::Context;

@@ -6,16 +6,18 @@ use std::sync::Arc;
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::labels;
 use guestcluster_api::names::{CONTROL_PLANE_PRIORITY_CLASS, secrets};
-use guestcluster_bridge::serve::action::RETRY_BACKOFF;
-use guestcluster_bridge::serve::observed::{Guest, Infra, Machine, Observed, Refusal, UserData};
-use guestcluster_bridge::{capi as names, serve};
-use guestcluster_foreign::capk::{KubevirtCluster, KubevirtMachine};
-use guestcluster_foreign::core::LauncherPod;
+use guestcluster_cluster_api::serve::action::RETRY_BACKOFF;
+use guestcluster_cluster_api::serve::observed::{
+    Guest, Infra, Machine, Observed, Refusal, UserData,
+};
+use guestcluster_cluster_api::{capi as names, serve};
+use guestcluster_external_apis::capk::{KubevirtCluster, KubevirtMachine};
+use guestcluster_external_apis::core::LauncherPod;
 use guestcluster_planner::fleet::maintenance;
 use guestcluster_planner::model::n_plus_one::Feasibility;
 use guestcluster_planner::model::observed::Probe;
-use guestcluster_shell::clock::{Instant, monotonic};
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::clock::{Instant, monotonic};
+use guestcluster_runtime::store::NamespacedName;
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::PartialObjectMeta;
 use kube::{Resource, ResourceExt};

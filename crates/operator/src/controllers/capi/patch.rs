@@ -1,8 +1,8 @@
 //! Merge patches for single fields. Server-side apply would drop the fields it omits, and cannot
 //! remove those of other managers.
 
-use guestcluster_shell::clock::monotonic;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::clock::monotonic;
+use guestcluster_runtime::store::NamespacedName;
 use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 

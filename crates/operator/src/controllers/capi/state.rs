@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use guestcluster_bridge::serve::action::Action;
-use guestcluster_bridge::serve::observed::Guest;
+use guestcluster_cluster_api::serve::action::Action;
+use guestcluster_cluster_api::serve::observed::Guest;
 use guestcluster_planner::model::observed::Probe;
-use guestcluster_shell::clock::Instant;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::clock::Instant;
+use guestcluster_runtime::store::NamespacedName;
 
 use super::lookups::Lookups;
 use crate::mutex::lock;
@@ -90,7 +90,7 @@ impl ClusterStates {
 
 #[cfg(test)]
 mod tests {
-    use guestcluster_shell::clock::monotonic;
+    use guestcluster_runtime::clock::monotonic;
 
     use super::*;
 
@@ -113,7 +113,7 @@ mod tests {
     fn a_slow_write_ends_its_plan_and_lets_the_next_one_go_first() {
         let (mut state, start) = (
             ClusterState::default(),
-            guestcluster_shell::clock::monotonic(),
+            guestcluster_runtime::clock::monotonic(),
         );
         let at = |seconds| start + Duration::from_secs(seconds);
         let (node, uid) = (String::new(), String::new());

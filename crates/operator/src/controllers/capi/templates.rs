@@ -1,12 +1,12 @@
 //! Detects the CAPK CRD schema and reports the capacity of KubevirtMachineTemplates.
 
-use guestcluster_bridge::capi as names;
-use guestcluster_bridge::serve::capacity;
-use guestcluster_bridge::serve::observed::Schema;
-use guestcluster_foreign::capk::contract::POLL_SECONDS;
-use guestcluster_foreign::capk::{KubevirtMachineTemplate, KubevirtMachineTemplateStatus};
-use guestcluster_shell::queue::{Queue, Requeue};
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_cluster_api::capi as names;
+use guestcluster_cluster_api::serve::capacity;
+use guestcluster_cluster_api::serve::observed::Schema;
+use guestcluster_external_apis::capk::contract::POLL_SECONDS;
+use guestcluster_external_apis::capk::{KubevirtMachineTemplate, KubevirtMachineTemplateStatus};
+use guestcluster_runtime::queue::{Queue, Requeue};
+use guestcluster_runtime::store::NamespacedName;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::{Api, Client, ResourceExt};
 
@@ -142,10 +142,10 @@ mod tests {
     use std::convert::Infallible;
     use std::time::Duration;
 
-    use guestcluster_shell::apply::Writer;
-    use guestcluster_shell::health::Health;
-    use guestcluster_shell::shutdown;
-    use guestcluster_shell::store::Watch;
+    use guestcluster_runtime::apply::Writer;
+    use guestcluster_runtime::health::Health;
+    use guestcluster_runtime::shutdown;
+    use guestcluster_runtime::store::Watch;
     use http::{Method, Request, Response};
     use kube::client::Body;
     use serde_json::{Value, json};

@@ -1,12 +1,12 @@
 //! Writes user-data Secrets, and scrubs their keys and tokens after bootstrap.
 
 use guestcluster_api::labels;
-use guestcluster_bridge::capi as names;
-use guestcluster_bridge::serve::action::Action;
-use guestcluster_bridge::serve::observed::Target;
-use guestcluster_bridge::serve::user_data;
+use guestcluster_cluster_api::capi as names;
+use guestcluster_cluster_api::serve::action::Action;
+use guestcluster_cluster_api::serve::observed::Target;
+use guestcluster_cluster_api::serve::user_data;
 use guestcluster_pki::SecretData;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::store::NamespacedName;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use kube::core::PartialObjectMeta;

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::class::GuestClusterClass;
 use guestcluster_api::spec::GuestCluster;
-use guestcluster_foreign::core::HostCondition;
+use guestcluster_external_apis::core::HostCondition;
 use guestcluster_planner::fleet::class::rollout::daemon_sets::DaemonSetProgress;
 use guestcluster_planner::fleet::class::rollout::refresh::is_refresh_due;
 use guestcluster_planner::fleet::class::rollout::{
     InfraVersions, Input, is_finished, is_stage_due, plan,
 };
 use guestcluster_planner::model::observed::Probe;
-use guestcluster_shell::clock::now;
-use guestcluster_shell::events::{EventRecord, Severity};
+use guestcluster_runtime::clock::now;
+use guestcluster_runtime::events::{EventRecord, Severity};
 use k8s_openapi::api::apps::v1::DaemonSet;
 use kube::api::ListParams;
 use kube::core::Selector;

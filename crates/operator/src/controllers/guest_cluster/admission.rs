@@ -11,11 +11,11 @@ use guestcluster_planner::fleet::class::{frozen, needs_admission, refuse_restore
 use guestcluster_planner::model::access::only_revokes;
 use guestcluster_planner::model::desired::InForce;
 use guestcluster_planner::report::class::guest_status;
-use guestcluster_shell::apply::Writer;
-use guestcluster_shell::clock::now;
-use guestcluster_shell::error::Error as CallError;
-use guestcluster_shell::queue::Requeue;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::apply::Writer;
+use guestcluster_runtime::clock::now;
+use guestcluster_runtime::error::Error as CallError;
+use guestcluster_runtime::queue::Requeue;
+use guestcluster_runtime::store::NamespacedName;
 use kube::api::PostParams;
 
 use super::events::publish_transitions;

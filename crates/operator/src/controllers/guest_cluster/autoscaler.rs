@@ -8,7 +8,7 @@ use guestcluster_planner::model::action::Kind;
 use guestcluster_planner::model::autoscaling::AutoscalerState;
 use guestcluster_planner::model::digest::RENDER;
 use guestcluster_planner::model::volumes::CsiObject;
-use guestcluster_shell::store::{NamespacedName, Store};
+use guestcluster_runtime::store::{NamespacedName, Store};
 use kube::api::ListParams;
 use kube::{Resource, ResourceExt};
 use tracing::warn;

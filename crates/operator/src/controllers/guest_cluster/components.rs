@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use guestcluster_planner::model::observed::{Components, Observed, Refusal};
-use guestcluster_shell::clock::{Instant, monotonic, now};
+use guestcluster_runtime::clock::{Instant, monotonic, now};
 use tokio::task::JoinHandle;
 
 use super::guest_clients::GuestClients;

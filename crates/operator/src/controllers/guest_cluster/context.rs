@@ -1,10 +1,10 @@
 //! What all reconciles share, and the parts of it that are handed to a step or feature.
 
 use guestcluster_planner::model::desired::Settings;
-use guestcluster_shell::apply::Writer;
-use guestcluster_shell::events::Events;
-use guestcluster_shell::expectations::Expectations;
-use guestcluster_shell::metrics::ReconcileMetrics;
+use guestcluster_runtime::apply::Writer;
+use guestcluster_runtime::events::Events;
+use guestcluster_runtime::expectations::Expectations;
+use guestcluster_runtime::metrics::ReconcileMetrics;
 use kube::Client;
 
 use super::guest_clients::GuestClients;

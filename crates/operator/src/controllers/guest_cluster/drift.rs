@@ -13,7 +13,7 @@ use guestcluster_planner::facts::drift::{applied, manifest};
 use guestcluster_planner::features::drift::{compare, is_tolerated};
 use guestcluster_planner::model::drift::{Finding, Managed, State};
 use guestcluster_planner::model::observed::Observed;
-use guestcluster_shell::clock::{Instant, monotonic};
+use guestcluster_runtime::clock::{Instant, monotonic};
 use kube::api::Patch;
 use serde_json::json;
 use tracing::debug;

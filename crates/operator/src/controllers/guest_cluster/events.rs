@@ -7,8 +7,8 @@ use guestcluster_planner::facts::machines::{Phase, recorded};
 use guestcluster_planner::model::action::{Action, CredentialsAction, Kind, RestoreAction};
 use guestcluster_planner::model::observed::Observed;
 use guestcluster_planner::model::security::SecurityAction;
-use guestcluster_shell::error::{Class, Classify};
-use guestcluster_shell::events::{EventRecord, Events, Severity};
+use guestcluster_runtime::error::{Class, Classify};
+use guestcluster_runtime::events::{EventRecord, Events, Severity};
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 

@@ -18,9 +18,9 @@ use guestcluster_api::{labels, names};
 use guestcluster_pki::ClientProfile;
 use guestcluster_pki::ServiceAccountKeys;
 use guestcluster_planner::model::action::{Action, CaKind, CredentialsAction, Executor, Outcome};
-use guestcluster_shell::clock::{Instant, monotonic};
-use guestcluster_shell::error::{Classify, Error as CallError};
-use guestcluster_shell::metrics::ActionOutcome;
+use guestcluster_runtime::clock::{Instant, monotonic};
+use guestcluster_runtime::error::{Classify, Error as CallError};
+use guestcluster_runtime::metrics::ActionOutcome;
 use tracing::warn;
 
 use super::context::Controller;

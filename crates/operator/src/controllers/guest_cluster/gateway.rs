@@ -1,6 +1,6 @@
 //! Observes a guest's TLSRoute.
 
-use guestcluster_foreign::gateway::{RouteStatus, TlsRoute};
+use guestcluster_external_apis::gateway::{RouteStatus, TlsRoute};
 use guestcluster_planner::model::digest::RENDER;
 use guestcluster_planner::model::gateway::Route;
 use kube::ResourceExt;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use guestcluster_api::labels::managers;
 use guestcluster_planner::model::action::Action;
-use guestcluster_shell::apply::Writer;
-use guestcluster_shell::clock::monotonic;
+use guestcluster_runtime::apply::Writer;
+use guestcluster_runtime::clock::monotonic;
 
 use super::scope::Reconcile;
 use super::state::{ClusterState, ClusterStates};

@@ -12,9 +12,9 @@ use guestcluster_api::names::CONTROL_PLANE_POOL;
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_planner::facts::mode::is_dormant;
 use guestcluster_planner::model::observed::{Observed, Pause, Probe};
-use guestcluster_shell::clock::{Instant, monotonic};
-use guestcluster_shell::metrics::Sink;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::clock::{Instant, monotonic};
+use guestcluster_runtime::metrics::Sink;
+use guestcluster_runtime::store::NamespacedName;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::scope::Reconcile;
@@ -199,7 +199,7 @@ fn has_ignored_vm(observed: &Observed, now: Timestamp) -> bool {
 mod tests {
     use guestcluster_api::restore::RestoreStatus;
     use guestcluster_planner::model::observed::{AlarmKind, Etcd, EtcdAlarm, Guest};
-    use guestcluster_shell::metrics::Metrics;
+    use guestcluster_runtime::metrics::Metrics;
 
     use super::*;
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use guestcluster_api::names;
 use guestcluster_bootstrap::API_SERVER_PORT;
 use guestcluster_planner::model::observed::{NetworkPolicy, Observed, Probe};
-use guestcluster_shell::clock::{Instant, monotonic};
+use guestcluster_runtime::clock::{Instant, monotonic};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use guestcluster_api::labels;
-use guestcluster_foreign::multus::NetworkAttachmentDefinition;
+use guestcluster_external_apis::multus::NetworkAttachmentDefinition;
 use guestcluster_planner::model::desired::Desired;
 use guestcluster_planner::model::networks::{self, AddressClaim, Networks};
 use guestcluster_planner::model::observed::Probe;
-use guestcluster_shell::clock::monotonic;
-use guestcluster_shell::error::is_absent;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::clock::monotonic;
+use guestcluster_runtime::error::is_absent;
+use guestcluster_runtime::store::NamespacedName;
 use kube::{Resource, ResourceExt};
 
 use super::state::ClusterState;

@@ -8,7 +8,7 @@ use guestcluster_api::spec::{KeyRef, NodeFile};
 use guestcluster_bootstrap::Options;
 use guestcluster_planner::manifests;
 use guestcluster_planner::model::desired::{Desired, Pool};
-use guestcluster_shell::clock::monotonic;
+use guestcluster_runtime::clock::monotonic;
 use tracing::debug;
 
 use super::state::ClusterState;

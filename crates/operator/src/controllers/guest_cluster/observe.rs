@@ -11,7 +11,7 @@ pub(super) mod ownership;
 mod probes;
 
 use guestcluster_planner::model::observed::Observed;
-use guestcluster_shell::clock::monotonic;
+use guestcluster_runtime::clock::monotonic;
 
 use super::context::Controller;
 use super::scope::Scope;

@@ -3,10 +3,10 @@
 
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_api::{labels, names};
-use guestcluster_foreign::kubevirt::MigrationPolicy;
+use guestcluster_external_apis::kubevirt::MigrationPolicy;
 use guestcluster_planner::model::desired::Identity;
-use guestcluster_shell::apply::Target;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::apply::Target;
+use guestcluster_runtime::store::NamespacedName;
 use kube::api::PropagationPolicy;
 use kube::{Api, ResourceExt};
 use tracing::info;

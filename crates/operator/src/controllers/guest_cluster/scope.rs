@@ -6,7 +6,7 @@ use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_planner::model::action::{Action, Plan};
 use guestcluster_planner::model::desired::{Desired, InForce};
 use guestcluster_planner::model::observed::Observed;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::store::NamespacedName;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::error::Error;

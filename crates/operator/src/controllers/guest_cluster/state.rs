@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use guestcluster_foreign::multus::NetworkAttachmentDefinition;
+use guestcluster_external_apis::multus::NetworkAttachmentDefinition;
 use guestcluster_planner::model::drift::{Managed, State};
 use guestcluster_planner::model::observed::{Certificate, Etcd, GuestPod, Probe};
 use guestcluster_planner::model::volumes::attachments::Mismatch;
-use guestcluster_shell::clock::Instant;
-use guestcluster_shell::queue::Queue;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::clock::Instant;
+use guestcluster_runtime::queue::Queue;
+use guestcluster_runtime::store::NamespacedName;
 
 use super::etcd::tasks::EtcdTasks;
 use crate::guest::host_monitor::HostMonitor;

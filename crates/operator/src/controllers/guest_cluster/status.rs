@@ -19,11 +19,11 @@ use guestcluster_api::spec::GuestCluster;
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_planner::facts::mode::is_dormant;
 use guestcluster_planner::model::action::{Action, RestoreAction};
-use guestcluster_shell::apply::{TIMESTAMP_FIELDS, equal_ignoring};
-use guestcluster_shell::clock::{monotonic, now};
-use guestcluster_shell::error::Classify;
-use guestcluster_shell::events::{EventRecord, Events, Severity};
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::apply::{TIMESTAMP_FIELDS, equal_ignoring};
+use guestcluster_runtime::clock::{monotonic, now};
+use guestcluster_runtime::error::Classify;
+use guestcluster_runtime::events::{EventRecord, Events, Severity};
+use guestcluster_runtime::store::NamespacedName;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::{Api, Client, ResourceExt};
 
@@ -253,7 +253,7 @@ impl Reporter<'_> {
 
 /// Returns whether the write has certainly not taken effect, and would fail again.
 pub(super) fn is_rejection(error: &Error) -> bool {
-    use guestcluster_shell::error::Class::{Denied, Rejected};
+    use guestcluster_runtime::error::Class::{Denied, Rejected};
     matches!(error.class(), Denied | Rejected)
 }
 

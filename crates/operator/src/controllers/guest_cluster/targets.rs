@@ -8,7 +8,7 @@ use guestcluster_bootstrap::API_SERVER_PORT;
 use guestcluster_planner::model::action::CaKind;
 use guestcluster_planner::model::address;
 use guestcluster_planner::model::observed::Observed;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::store::NamespacedName;
 
 use super::scope::{Reconcile, Scope};
 use crate::error::Error;

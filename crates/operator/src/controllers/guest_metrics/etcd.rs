@@ -1,6 +1,6 @@
 //! Computes an etcd member's latencies from two readings of its histograms.
 
-use guestcluster_shell::metrics::Sink;
+use guestcluster_runtime::metrics::Sink;
 
 /// etcd's series, and the name and help of our gauge.
 const HISTOGRAMS: [[&str; 3]; 3] = [

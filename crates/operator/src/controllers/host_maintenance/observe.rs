@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use guestcluster_api::host_maintenance::HostMaintenance;
 use guestcluster_api::labels;
-use guestcluster_foreign::core::LauncherPod;
+use guestcluster_external_apis::core::LauncherPod;
 use guestcluster_planner::facts::inventory;
 use guestcluster_planner::fleet::maintenance::{
     EvictionStatus, HostedMachine, Node, Observed, Request, eviction_status,
 };
 use guestcluster_planner::model::n_plus_one::Feasibility;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::store::NamespacedName;
 use kube::ResourceExt;
 
 use super::cordoned_by;

@@ -185,7 +185,7 @@ mod tests {
     use std::convert::Infallible;
     use std::time::Duration;
 
-    use guestcluster_shell::apply::Writer;
+    use guestcluster_runtime::apply::Writer;
     use http::{Request, Response};
     use kube::client::Body;
     use rstest::rstest;

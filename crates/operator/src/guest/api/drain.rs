@@ -9,7 +9,7 @@ use guestcluster_api::labels;
 use guestcluster_api::quoted::quote;
 use guestcluster_planner::model::observed::{GuestNode, GuestPod};
 use guestcluster_planner::model::time::after;
-use guestcluster_shell::error::{Class, Classify, Error as CallError};
+use guestcluster_runtime::error::{Class, Classify, Error as CallError};
 use http::Request;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use guestcluster_api::quoted::quote;
 use guestcluster_planner::model::observed::Refusal;
-use guestcluster_shell::clock::monotonic;
+use guestcluster_runtime::clock::monotonic;
 use http::{Method, Request};
 use kube::Client;
 use serde_json::Value;

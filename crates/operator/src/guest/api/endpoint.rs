@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use guestcluster_api::labels;
-use guestcluster_shell::kubeconfig::describe;
+use guestcluster_runtime::kubeconfig::describe;
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::api::discovery::v1::EndpointSlice;

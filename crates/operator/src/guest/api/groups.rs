@@ -3,7 +3,7 @@
 use guestcluster_api::labels::ADDON_NAME;
 use guestcluster_planner::model::access::{Grants, grants_of, remaining_subjects};
 use guestcluster_planner::model::security::GROUP_BINDINGS;
-use guestcluster_shell::apply::Target;
+use guestcluster_runtime::apply::Target;
 use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
 use kube::api::{ListParams, PropagationPolicy};
 use kube::{Api, Client, ResourceExt};
@@ -87,7 +87,7 @@ mod tests {
     use std::time::Duration;
 
     use guestcluster_envtest::{Server, tools};
-    use guestcluster_shell::apply::Writer;
+    use guestcluster_runtime::apply::Writer;
 
     use super::*;
     use crate::guest::api::Connection;

@@ -3,8 +3,8 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
-use guestcluster_shell::apply::Writer;
-use guestcluster_shell::error::Error as CallError;
+use guestcluster_runtime::apply::Writer;
+use guestcluster_runtime::error::Error as CallError;
 use kube::api::{ListMeta, ListParams};
 
 use crate::error::Error;

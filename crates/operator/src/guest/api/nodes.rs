@@ -87,7 +87,7 @@ mod tests {
     use std::convert::Infallible;
     use std::time::Duration;
 
-    use guestcluster_shell::apply::Writer;
+    use guestcluster_runtime::apply::Writer;
     use http::{Request, Response};
     use k8s_openapi::jiff::Timestamp;
     use kube::client::Body;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use guestcluster_api::labels::managers;
 use guestcluster_planner::model::observed::{Etcd, EtcdAlarm};
-use guestcluster_shell::apply::Writer;
+use guestcluster_runtime::apply::Writer;
 use serde_json::{Value, json};
 
 use super::{EtcdClient, post_request, query_order};

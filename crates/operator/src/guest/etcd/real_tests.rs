@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use guestcluster_pki::{CertificateAuthority, OPERATOR_LIFETIME, SubjectAltName, Validity};
 use guestcluster_planner::model::action::CaKind;
-use guestcluster_shell::apply::Writer;
-use guestcluster_shell::clock::now;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::apply::Writer;
+use guestcluster_runtime::clock::now;
+use guestcluster_runtime::store::NamespacedName;
 use kube::client::Body;
 use tokio::process::{Child, Command};
 

@@ -1,6 +1,6 @@
 //! Converts a member's status for the planner.
 
-use guestcluster_foreign::etcd::Status;
+use guestcluster_external_apis::etcd::Status;
 use guestcluster_planner::model::observed::{AlarmKind, EtcdAlarm, EtcdDatabase};
 
 /// Far more than two alarms for each member.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use guestcluster_api::class::GuestClusterClass;
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::fleet::upkeep::{concerns, draining, rollout_progress};
-use guestcluster_shell::clock::now;
-use guestcluster_shell::metrics::Sink;
+use guestcluster_runtime::clock::now;
+use guestcluster_runtime::metrics::Sink;
 use kube::ResourceExt;
 
 use crate::cache::stores::Stores;
@@ -83,7 +83,7 @@ fn of_guest(sink: &mut Sink<'_>, guest: &GuestCluster, class: Option<&GuestClust
 
 #[cfg(test)]
 mod tests {
-    use guestcluster_shell::metrics::Metrics;
+    use guestcluster_runtime::metrics::Metrics;
     use serde_json::{from_value, json};
 
     use super::*;

@@ -9,11 +9,11 @@ use guestcluster_api::class::GuestClusterClass;
 use guestcluster_api::host_maintenance::HostMaintenance;
 use guestcluster_api::rollout::{GuestClusterRollout, GuestState};
 use guestcluster_api::spec::GuestCluster;
-use guestcluster_foreign::cdi::DataVolume;
-use guestcluster_foreign::core::{HostNode, LauncherPod};
+use guestcluster_external_apis::cdi::DataVolume;
+use guestcluster_external_apis::core::{HostNode, LauncherPod};
 use guestcluster_planner::fleet::maintenance;
-use guestcluster_shell::queue::Queue;
-use guestcluster_shell::store::{NamespacedName, Store};
+use guestcluster_runtime::queue::Queue;
+use guestcluster_runtime::store::{NamespacedName, Store};
 use k8s_openapi::api::core::v1::{Pod, ResourceQuota};
 use kube::{Resource, ResourceExt};
 

@@ -4,7 +4,7 @@ use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::{ADDRESS_RANGE, ALLOWED_NAMESPACES, Role};
 use guestcluster_api::names;
 use guestcluster_api::spec::{Addressing, SecondaryNetwork, Vip};
-use guestcluster_foreign::multus::NetworkAttachmentDefinition;
+use guestcluster_external_apis::multus::NetworkAttachmentDefinition;
 use kube::ResourceExt;
 use serde_json::Value;
 

@@ -1,7 +1,7 @@
 //! Finds the promises that a webhook or an edit has taken from a VM.
 
 use guestcluster_capacity::{Quantity, Rounding, amount};
-use guestcluster_foreign::kubevirt::VirtualMachineInstanceSpec;
+use guestcluster_external_apis::kubevirt::VirtualMachineInstanceSpec;
 
 use crate::model::desired::Pool;
 

@@ -4,8 +4,8 @@
 
 use guestcluster_api::spec::Binding;
 use guestcluster_planner::model::action::Action;
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::{Fault, Step, World};
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::{Fault, Step, World};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use rstest::rstest;
 

@@ -4,8 +4,8 @@ use guestcluster_api::labels::{BACKEND, Role};
 use guestcluster_api::spec::Topology;
 use guestcluster_planner::fleet::maintenance::{EvictionStatus, eviction_status};
 use guestcluster_planner::model::action::Action;
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::{Fault, ReconcileFault, Step, World};
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::{Fault, ReconcileFault, Step, World};
 use rstest::rstest;
 
 use super::on_first_host;

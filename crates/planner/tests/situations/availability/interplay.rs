@@ -2,8 +2,8 @@
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_planner::model::observed::Probe;
-use guestcluster_testkit::pairs;
-use guestcluster_testkit::world::{Fault, ReconcileFault, Step, World};
+use guestcluster_simulator::pairs;
+use guestcluster_simulator::world::{Fault, ReconcileFault, Step, World};
 use k8s_openapi::jiff::SignedDuration;
 
 use super::{draining, guest, on_first_host, removals, watch};

@@ -3,8 +3,8 @@
 use guestcluster_api::rollout::RolloutPhase::{
     self, Blocked, Completed, Halted, Soaking, Updating,
 };
-use guestcluster_testkit::pairs::Operation;
-use guestcluster_testkit::world::Fleet;
+use guestcluster_simulator::pairs::Operation;
+use guestcluster_simulator::world::Fleet;
 use k8s_openapi::jiff::SignedDuration;
 use serde_json::Value;
 

@@ -1,7 +1,7 @@
 //! A guest keeps an image that works, and loses no machine while it has none.
 
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_testkit::world::{Fault, Step, World};
+use guestcluster_simulator::world::{Fault, Step, World};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use rstest::rstest;
 use serde_json::json;

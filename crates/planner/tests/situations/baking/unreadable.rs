@@ -3,7 +3,7 @@
 use guestcluster_placement::{SelectorKey, SelectorOperator, SelectorRequirement, VolumeAffinity};
 use guestcluster_planner::model::action::{Action, Kind};
 use guestcluster_planner::model::observed::{Observed, Volume};
-use guestcluster_testkit::world::{Step, World};
+use guestcluster_simulator::world::{Step, World};
 use rstest::rstest;
 use serde_json::{Value, json};
 

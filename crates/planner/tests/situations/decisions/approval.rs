@@ -4,7 +4,7 @@ use guestcluster_api::names;
 use guestcluster_api::spec::KubeletCertificates;
 use guestcluster_planner::model::action::Requeue;
 use guestcluster_planner::model::networks::Nic;
-use guestcluster_testkit::build::cluster;
+use guestcluster_simulator::build::cluster;
 use k8s_openapi::jiff::SignedDuration;
 
 use super::{Snapshot, world};

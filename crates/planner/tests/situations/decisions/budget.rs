@@ -1,7 +1,7 @@
 //! When the workers can spare a machine.
 
 use guestcluster_api::requests::Request;
-use guestcluster_testkit::world::Step;
+use guestcluster_simulator::world::Step;
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 

@@ -4,7 +4,7 @@ use guestcluster_api::labels::ENDPOINT_CLOSED;
 use guestcluster_api::names;
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_planner::model::observed::Probe;
-use guestcluster_testkit::world::Step;
+use guestcluster_simulator::world::Step;
 use rstest::rstest;
 use serde_json::{Value, from_value, json};
 

@@ -2,7 +2,7 @@
 
 use guestcluster_api::requests::Request;
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_testkit::world::ReconcileFault;
+use guestcluster_simulator::world::ReconcileFault;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;

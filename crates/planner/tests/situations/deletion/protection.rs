@@ -3,7 +3,7 @@
 #![cfg(test)]
 
 use guestcluster_api::spec::Profile;
-use guestcluster_testkit::build::ClusterBuilder;
+use guestcluster_simulator::build::ClusterBuilder;
 use rstest::rstest;
 use serde_json::{Value, json};
 

@@ -4,8 +4,8 @@ use guestcluster_api::requests::Request;
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::fleet::preview::{Change, losses};
 use guestcluster_planner::model::desired::{Desired, Settings};
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::World;
 use rstest::rstest;
 use serde_json::{Value, from_value, json};
 

@@ -7,8 +7,8 @@ use guestcluster_api::spec::GuestClusterSpec;
 use guestcluster_planner::fleet::upkeep::{Concern, concerns, draining};
 use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::observed::GuestPod;
-use guestcluster_testkit::build::cluster;
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::build::cluster;
+use guestcluster_simulator::world::World;
 use rstest::rstest;
 
 use super::{assert_says, settled, stopped, until, until_drained, vmis};

@@ -5,8 +5,8 @@
 use guestcluster_api::restore::RestorePhase::Completed;
 use guestcluster_api::spec::{Rotation, RotationStep};
 use guestcluster_planner::lifecycle::record;
-use guestcluster_testkit::pairs::settle;
-use guestcluster_testkit::world::World;
+use guestcluster_simulator::pairs::settle;
+use guestcluster_simulator::world::World;
 use rstest::rstest;
 use serde_json::json;
 

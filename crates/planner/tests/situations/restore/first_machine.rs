@@ -2,8 +2,8 @@
 
 use guestcluster_api::restore::RestorePhase::{Cancelled, Completed, Failed, Stopping, Verifying};
 use guestcluster_planner::model::action::{Action, RestoreAction};
-use guestcluster_testkit::build::guest_infra;
-use guestcluster_testkit::world::{Fault, Transition, World};
+use guestcluster_simulator::build::guest_infra;
+use guestcluster_simulator::world::{Fault, Transition, World};
 
 use super::super::{prod, until, until_planned};
 use super::{NEW, OLD, backed_up, finish, reach};
@@ -189,7 +189,7 @@ fn other_disks_fill_while_the_old_members_stop() {
     world.hold_verification(false);
     reach(&mut world, Stopping);
     for _ in 0..3 {
-        world.reconcile(guestcluster_testkit::world::ReconcileFault::None);
+        world.reconcile(guestcluster_simulator::world::ReconcileFault::None);
     }
     assert_eq!(world.restore_phase(), Some(Stopping));
     assert!(world.object_names().concat().contains("prod-cp-6-root"));

@@ -1,7 +1,7 @@
 //! A user starts a machine of the control plane that a restore has halted.
 
 use guestcluster_api::restore::RestorePhase::{self, Cancelled, Completed, Joining, Restoring};
-use guestcluster_testkit::world::{Step, World};
+use guestcluster_simulator::world::{Step, World};
 use rstest::rstest;
 
 use super::{finish, reach};

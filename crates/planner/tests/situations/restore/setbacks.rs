@@ -206,7 +206,7 @@ fn cancelled_restore_moves_no_endpoint_before_a_certificate_is_read() {
     world.take_backup();
     world.request_restore(None);
     reach(&mut world, Stopping);
-    world.step(guestcluster_testkit::world::Step::Rename(0));
+    world.step(guestcluster_simulator::world::Step::Rename(0));
     reach(&mut world, RestorePhase::Joining);
     world.cancel_restore();
     reach(&mut world, Cancelled);

@@ -224,7 +224,7 @@ fn deletion_at_any_time_keeps_retained_volumes(#[case] retain: fn(&mut World)) {
     let mut running = requested();
     retain(&mut running);
     reach(&mut running, Stopping);
-    running.set(guestcluster_testkit::world::Fault::GuestUnreachable, true);
+    running.set(guestcluster_simulator::world::Fault::GuestUnreachable, true);
     for _ in 0..MAX_TICKS {
         let is_switched = running.restore_phase() != Some(Stopping);
         let mut world = running.clone();

@@ -1,7 +1,7 @@
 //! Deleting a guest follows the reclaim policies of its volumes and snapshots.
 
 use guestcluster_planner::model::volumes::ReclaimPolicy::{self, Delete, Retain};
-use guestcluster_testkit::world::{Fault, Step};
+use guestcluster_simulator::world::{Fault, Step};
 
 use super::*;
 

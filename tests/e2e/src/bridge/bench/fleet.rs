@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use guestcluster_foreign::kubevirt::VirtualMachine;
+use guestcluster_external_apis::kubevirt::VirtualMachine;
 use kube::Api;
 use kube::api::ListParams;
 use serde_json::{Value, json};

@@ -67,7 +67,7 @@ async fn pruning_keeps_the_owners_of_data() {
     keeps_the_owner_of_a_namespace(&guest).await;
     ignores_ephemeral_volumes_and_built_in_addons(&guest).await;
     let text = std::fs::read_to_string(server.kubeconfig()).unwrap();
-    let mut config = guestcluster_shell::kubeconfig::config(&text).unwrap();
+    let mut config = guestcluster_runtime::kubeconfig::config(&text).unwrap();
     // As in the operator, a 503 is not retried.
     config.default_retry = false;
     let guest = Fixture(config.try_into().unwrap(), "");

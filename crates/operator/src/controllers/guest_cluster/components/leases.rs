@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use guestcluster_shell::clock::Instant;
+use guestcluster_runtime::clock::Instant;
 use k8s_openapi::api::coordination::v1::LeaseSpec;
 use k8s_openapi::jiff::Timestamp;
 
@@ -61,7 +61,7 @@ impl Renewals {
 
 #[cfg(test)]
 mod tests {
-    use guestcluster_shell::clock::monotonic;
+    use guestcluster_runtime::clock::monotonic;
     use rstest::rstest;
     use serde_json::json;
 

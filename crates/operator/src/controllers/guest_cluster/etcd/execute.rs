@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use guestcluster_planner::model::action::EtcdOperation;
 use guestcluster_planner::model::observed::Observed;
-use guestcluster_shell::clock::now;
-use guestcluster_shell::events::{EventRecord, Events, Severity};
+use guestcluster_runtime::clock::now;
+use guestcluster_runtime::events::{EventRecord, Events, Severity};
 use tracing::debug;
 
 use super::tasks::EtcdTasks;

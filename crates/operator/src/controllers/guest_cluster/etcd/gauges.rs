@@ -1,7 +1,7 @@
 //! Gauges for the alarms and database sizes of each guest's etcd. Only the leader probes guests.
 
 use guestcluster_planner::model::observed::AlarmKind;
-use guestcluster_shell::metrics::Metrics;
+use guestcluster_runtime::metrics::Metrics;
 
 use crate::controllers::guest_cluster::state::ClusterStates;
 
@@ -34,7 +34,7 @@ pub(crate) fn register(metrics: &Metrics, states: ClusterStates) {
 #[cfg(test)]
 mod tests {
     use guestcluster_planner::model::observed::{Etcd, EtcdAlarm, EtcdMember, Probe};
-    use guestcluster_shell::store::NamespacedName;
+    use guestcluster_runtime::store::NamespacedName;
 
     use super::*;
     use guestcluster_planner::model::observed::EtcdDatabase;

@@ -1,11 +1,11 @@
 //! Changes that prepare a machine for eviction or removal.
 
 use guestcluster_api::labels;
-use guestcluster_foreign::core::LauncherPod;
-use guestcluster_foreign::kubevirt::VirtualMachineInstance;
+use guestcluster_external_apis::core::LauncherPod;
+use guestcluster_external_apis::kubevirt::VirtualMachineInstance;
 use guestcluster_planner::model::action::VersionedRef;
 use guestcluster_planner::model::observed::{GuestPod, Launcher};
-use guestcluster_shell::clock::monotonic;
+use guestcluster_runtime::clock::monotonic;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use kube::core::ObjectMeta;

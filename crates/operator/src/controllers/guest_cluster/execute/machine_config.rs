@@ -231,7 +231,7 @@ mod tests {
 
     #[test]
     fn kubeadm_config_is_yaml_that_keeps_strings() {
-        let mut cluster = guestcluster_testkit::build::cluster("prod").build();
+        let mut cluster = guestcluster_simulator::build::cluster("prod").build();
         let values = ["on", "y", "true", "0123", "1_000", "1e3", "0x1F", "null"];
         let flags = (0..)
             .zip(values)

@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 use guestcluster_api::autoscaler::{Machine, MachineSet};
 use guestcluster_api::labels;
 use guestcluster_api::spec::GuestCluster;
-use guestcluster_foreign::cdi::DataVolume;
-use guestcluster_foreign::core::SlimService;
-use guestcluster_foreign::gateway::TlsRoute;
-use guestcluster_foreign::kubevirt::{
+use guestcluster_external_apis::cdi::DataVolume;
+use guestcluster_external_apis::core::SlimService;
+use guestcluster_external_apis::gateway::TlsRoute;
+use guestcluster_external_apis::kubevirt::{
     MigrationPolicy, VirtualMachine, VirtualMachineInstance, VirtualMachineInstanceMigration,
 };
-use guestcluster_foreign::snapshot::VolumeSnapshot;
+use guestcluster_external_apis::snapshot::VolumeSnapshot;
 use guestcluster_planner::model::action::{Kind, Object, VersionedRef};
-use guestcluster_shell::apply::{self, Created, Deleted, Target};
-use guestcluster_shell::clock::monotonic;
-use guestcluster_shell::error::Error as CallError;
-use guestcluster_shell::expectations::Expectations;
+use guestcluster_runtime::apply::{self, Created, Deleted, Target};
+use guestcluster_runtime::clock::monotonic;
+use guestcluster_runtime::error::Error as CallError;
+use guestcluster_runtime::expectations::Expectations;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::rbac::v1::{Role, RoleBinding};

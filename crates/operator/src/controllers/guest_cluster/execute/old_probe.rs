@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::observed::Observed;
-use guestcluster_shell::clock::Instant;
+use guestcluster_runtime::clock::Instant;
 
 use crate::controllers::guest_cluster::context::Controller;
 use crate::controllers::guest_cluster::scope::Reconcile;
@@ -58,7 +58,7 @@ fn defer(
 mod tests {
     use guestcluster_planner::model::drift::{Finding, Managed};
     use guestcluster_planner::model::observed::{Guest, Probe};
-    use guestcluster_shell::clock::{monotonic, now};
+    use guestcluster_runtime::clock::{monotonic, now};
 
     use super::*;
 

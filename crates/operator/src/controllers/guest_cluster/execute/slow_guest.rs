@@ -6,8 +6,8 @@ use guestcluster_planner::model::action::{Action, Kind};
 use guestcluster_planner::model::desired::{Desired, InForce};
 use guestcluster_planner::model::observed::Observed;
 use guestcluster_planner::plan::plan_for_invalid_spec;
-use guestcluster_shell::clock::now;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::clock::now;
+use guestcluster_runtime::store::NamespacedName;
 
 use crate::controllers::guest_cluster::context::Controller;
 use crate::controllers::guest_cluster::observe::cached::from_stores;

@@ -14,7 +14,7 @@ use guestcluster_planner::manifests::files_digest;
 use guestcluster_planner::model::action::{CaKind, FirstBoot, UserData, VersionedRef};
 use guestcluster_planner::model::keys::Keys;
 use guestcluster_planner::model::version::is_minor_upgrade;
-use guestcluster_shell::error::{Class, Classify};
+use guestcluster_runtime::error::{Class, Classify};
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::PartialObjectMeta;
 use rand::Rng;

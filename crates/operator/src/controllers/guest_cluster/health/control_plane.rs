@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use guestcluster_planner::model::observed::{AlarmKind, Observed};
-use guestcluster_shell::metrics::Sink;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::metrics::Sink;
+use guestcluster_runtime::store::NamespacedName;
 
 #[derive(Debug, Default)]
 pub(super) struct ControlPlane {

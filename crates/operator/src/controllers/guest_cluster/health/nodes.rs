@@ -1,12 +1,12 @@
 //! Describes the infrastructure under each NotReady guest Node, for the GuestNodeNotReady alert.
 
 use guestcluster_api::status::GuestClusterStatus;
-use guestcluster_foreign::core::HostNode;
-use guestcluster_foreign::kubevirt::MigrationState;
+use guestcluster_external_apis::core::HostNode;
+use guestcluster_external_apis::kubevirt::MigrationState;
 use guestcluster_planner::facts::machines::{Phase, recorded};
 use guestcluster_planner::model::observed::Observed;
-use guestcluster_shell::metrics::Sink;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::metrics::Sink;
+use guestcluster_runtime::store::NamespacedName;
 
 use crate::cache::stores::Stores;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use guestcluster_api::labels;
-use guestcluster_foreign::core::LauncherPod;
+use guestcluster_external_apis::core::LauncherPod;
 use guestcluster_planner::model::action::LoadBalancerAction;
 use guestcluster_planner::model::observed::Launcher;
 use k8s_openapi::jiff::Timestamp;

@@ -14,8 +14,8 @@ use guestcluster_planner::model::load_balancers::guest_service::{
     CONDITION, GuestService, ServiceRef, ServiceStatus,
 };
 use guestcluster_planner::model::load_balancers::limits::Limits;
-use guestcluster_shell::apply::Object;
-use guestcluster_shell::events::{EventRecord, Events, Severity};
+use guestcluster_runtime::apply::Object;
+use guestcluster_runtime::events::{EventRecord, Events, Severity};
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::jiff::Timestamp;

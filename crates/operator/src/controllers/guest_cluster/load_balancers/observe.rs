@@ -11,7 +11,7 @@ use guestcluster_planner::facts::backends;
 use guestcluster_planner::facts::probes::needs_services;
 use guestcluster_planner::model::load_balancers::limits::Limits;
 use guestcluster_planner::model::observed::{Observed, Probe};
-use guestcluster_shell::clock::monotonic;
+use guestcluster_runtime::clock::monotonic;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 

@@ -9,7 +9,7 @@ use guestcluster_planner::model::load_balancers::guest_service::{
     GuestService, ServiceRef, ServiceStatus,
 };
 use guestcluster_planner::model::observed::{Probe, Vmi};
-use guestcluster_shell::clock::Instant;
+use guestcluster_runtime::clock::Instant;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -138,7 +138,7 @@ async fn open_ports(vmi: &Vmi, ports: &[u16]) -> Vec<u16> {
 #[cfg(test)]
 mod tests {
     use guestcluster_planner::model::observed::Launcher;
-    use guestcluster_shell::clock::monotonic;
+    use guestcluster_runtime::clock::monotonic;
     use tokio::net::TcpSocket;
 
     use super::*;

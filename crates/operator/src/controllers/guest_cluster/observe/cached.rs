@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use guestcluster_api::labels;
 use guestcluster_api::spec::GuestCluster;
-use guestcluster_foreign::core::{ClaimRef, SlimVolume};
+use guestcluster_external_apis::core::{ClaimRef, SlimVolume};
 use guestcluster_planner::manifests;
 use guestcluster_planner::model::desired::{Desired, InForce, Settings};
 use guestcluster_planner::model::observed::{Disk, Meta, Observed, Volume};
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::store::NamespacedName;
 use kube::ResourceExt;
 
 use super::infra;

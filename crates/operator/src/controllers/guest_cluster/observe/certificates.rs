@@ -6,7 +6,7 @@ use std::time::Duration;
 use guestcluster_pki::SubjectAltName;
 use guestcluster_planner::model::address::canonical;
 use guestcluster_planner::model::observed::{Certificate, Observed};
-use guestcluster_shell::clock::{Instant, monotonic};
+use guestcluster_runtime::clock::{Instant, monotonic};
 use k8s_openapi::jiff::Timestamp;
 
 use crate::controllers::guest_cluster::scope::Scope;

@@ -8,7 +8,7 @@ use guestcluster_bootstrap::console;
 use guestcluster_planner::facts::machines::POST_COMMANDS_PERIOD;
 use guestcluster_planner::model::desired::Desired;
 use guestcluster_planner::model::observed::{Observed, Vmi};
-use guestcluster_shell::clock::{Instant, monotonic, now};
+use guestcluster_runtime::clock::{Instant, monotonic, now};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
@@ -141,7 +141,7 @@ fn is_booting(observed: &Observed, machine: &str, vmi: &Vmi) -> bool {
 mod tests {
     use guestcluster_planner::model::desired::Settings;
     use guestcluster_planner::model::observed::Secret;
-    use guestcluster_shell::apply::Writer;
+    use guestcluster_runtime::apply::Writer;
     use kube::Api;
     use serde_json::json;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use guestcluster_api::spec::Cni;
 use guestcluster_planner::model::observed::{Meta, Observed, Pause, Probe, Progress, Vmi};
-use guestcluster_shell::clock::monotonic;
+use guestcluster_runtime::clock::monotonic;
 use k8s_openapi::api::core::v1::Event;
 use tracing::debug;
 

@@ -10,7 +10,7 @@ use guestcluster_planner::model::desired::Settings;
 use guestcluster_planner::model::observed::Infra;
 use guestcluster_planner::model::pod_ids::PodIds;
 use guestcluster_planner::model::volumes::EXPANSION_GATE;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::store::NamespacedName;
 use kube::ResourceExt;
 
 use crate::cache::capacity::allocations;

@@ -4,7 +4,7 @@ use guestcluster_api::labels;
 use guestcluster_planner::lifecycle::record;
 use guestcluster_planner::model::action::CaKind;
 use guestcluster_planner::model::observed::{Observed, Predecessor, Probe};
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::store::NamespacedName;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
 use kube::core::PartialObjectMeta;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use guestcluster_planner::facts::mode::has_stopped_vm;
 use guestcluster_planner::model::observed::{Etcd, Observed, Probe};
 use guestcluster_planner::model::restore::is_switching;
-use guestcluster_shell::clock::{Instant, monotonic, now};
+use guestcluster_runtime::clock::{Instant, monotonic, now};
 use tokio::time::timeout;
 
 use super::certificates::certificates;

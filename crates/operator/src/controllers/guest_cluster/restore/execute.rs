@@ -8,13 +8,13 @@ use guestcluster_api::labels::{HALTED_BY_RESTORE, Role};
 use guestcluster_api::restore::{KEY_DIGESTS, SnapshotTask};
 use guestcluster_backup::restore::{KeyDigests, key_digest};
 use guestcluster_bootstrap::SNAPSHOT_SERVER_NAME;
-use guestcluster_foreign::kubevirt::VirtualMachine;
+use guestcluster_external_apis::kubevirt::VirtualMachine;
 use guestcluster_pki::{
     SecretData, SubjectAltName, TLS_CERTIFICATE_KEY, TLS_PRIVATE_KEY_KEY, Validity,
 };
 use guestcluster_planner::features::restore::server;
 use guestcluster_planner::model::action::{CaKind, RestoreAction};
-use guestcluster_shell::apply::Target;
+use guestcluster_runtime::apply::Target;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::PropagationPolicy;
 use kube::core::PartialObjectMeta;

@@ -9,7 +9,7 @@ use guestcluster_planner::facts::probes::needs_requests;
 use guestcluster_planner::model::action::CaKind;
 use guestcluster_planner::model::observed::Observed;
 use guestcluster_planner::model::security::SecurityState;
-use guestcluster_shell::clock::{Instant, monotonic};
+use guestcluster_runtime::clock::{Instant, monotonic};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Api;
 use tracing::debug;

@@ -1,7 +1,7 @@
 //! What is remembered between reconciles.
 
 use guestcluster_planner::model::security::SecurityState;
-use guestcluster_shell::clock::Instant;
+use guestcluster_runtime::clock::Instant;
 
 /// The latest results, and when they were read.
 #[derive(Debug, Default)]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use guestcluster_planner::model::observed::{Etcd, Guest, Probe};
-use guestcluster_shell::clock::Instant;
+use guestcluster_runtime::clock::Instant;
 
 /// Consecutive probe failures that are ignored.
 pub const TOLERATED_FAILURES: u32 = 2;

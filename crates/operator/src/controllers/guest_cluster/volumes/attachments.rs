@@ -6,7 +6,7 @@ use std::time::Duration;
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_planner::model::observed::Observed;
 use guestcluster_planner::model::volumes::attachments::{Mismatch, mismatches};
-use guestcluster_shell::clock::{Instant, monotonic};
+use guestcluster_runtime::clock::{Instant, monotonic};
 use tracing::debug;
 
 use super::guest_api;

@@ -1,7 +1,7 @@
 //! Repairs VolumeAttachments, and issues the CSI controller's kubeconfig.
 
 use guestcluster_api::names;
-use guestcluster_foreign::kubevirt::VirtualMachineInstance;
+use guestcluster_external_apis::kubevirt::VirtualMachineInstance;
 use guestcluster_pki::ClientProfile;
 use guestcluster_planner::model::action::VersionedRef;
 use guestcluster_planner::model::volumes::attachments::Mismatch;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use guestcluster_api::status::MachineStatus;
 use guestcluster_planner::facts::machines::recorded;
 use guestcluster_planner::model::observed::{LocalVolume, Observed, Probe};
-use guestcluster_shell::clock::{Instant, monotonic};
+use guestcluster_runtime::clock::{Instant, monotonic};
 use k8s_openapi::api::core::v1::{
     NodeSelectorTerm, PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec,
 };
@@ -174,7 +174,7 @@ fn with_claims(volumes: Vec<Candidate>, mut claims: BTreeMap<String, String>) ->
 mod tests {
     use std::convert::Infallible;
 
-    use guestcluster_shell::apply::Writer;
+    use guestcluster_runtime::apply::Writer;
     use http::{Request, Response};
     use kube::Client;
     use kube::client::Body;

@@ -8,7 +8,7 @@ use guestcluster_planner::model::action::Kind;
 use guestcluster_planner::model::digest::RENDER;
 use guestcluster_planner::model::observed::Observed;
 use guestcluster_planner::model::volumes::{CsiObject, CsiState};
-use guestcluster_shell::store::{NamespacedName, Store};
+use guestcluster_runtime::store::{NamespacedName, Store};
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use kube::api::ListParams;
 use kube::{Resource, ResourceExt};

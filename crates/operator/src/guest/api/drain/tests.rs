@@ -87,7 +87,7 @@ fn drain_patch_is_idempotent_and_reversible() {
 
 #[tokio::test(start_paused = true)]
 async fn hanging_dry_runs_leave_time_for_the_evictions() {
-    use guestcluster_shell::apply::Writer;
+    use guestcluster_runtime::apply::Writer;
     use kube::client::Body;
     use std::time::Duration;
 

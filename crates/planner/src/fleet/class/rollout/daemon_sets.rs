@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use guestcluster_foreign::core::LauncherPod;
+use guestcluster_external_apis::core::LauncherPod;
 use k8s_openapi::api::apps::v1::DaemonSet;
 use kube::ResourceExt;
 

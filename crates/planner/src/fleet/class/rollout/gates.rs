@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::rollout::RolloutPhase;
-use guestcluster_foreign::kubevirt::KubeVirtStatus;
+use guestcluster_external_apis::kubevirt::KubeVirtStatus;
 use jiff1::tz::TimeZone;
 
 use super::daemon_sets::{DaemonSetProgress, problem};

@@ -11,7 +11,7 @@ use guestcluster_planner::model::node_update::NodeUpdate;
 use guestcluster_planner::model::observed::{GuestPod, Probe, Secret, Service};
 use guestcluster_planner::model::security::{CertificateRequest, SecurityAction};
 use guestcluster_planner::model::volumes::attachments::Attachment;
-use guestcluster_shell::clock::now;
+use guestcluster_runtime::clock::now;
 
 use super::*;
 use crate::guest::api::{Connection, GuestApi, NodeFilter};

@@ -88,7 +88,7 @@ impl Site {
         let kubeconfig = Kubeconfig::read_from(server.kubeconfig()).unwrap();
         let options = KubeConfigOptions::default();
         let config = Config::from_custom_kubeconfig(kubeconfig, &options).await;
-        let client = guestcluster_shell::client::connect(&config.unwrap()).unwrap();
+        let client = guestcluster_runtime::client::connect(&config.unwrap()).unwrap();
         let params = &PostParams::default();
         let crds = Api::<CustomResourceDefinition>::all(client.clone());
         crds.create(params, &GuestCluster::crd()).await.unwrap();

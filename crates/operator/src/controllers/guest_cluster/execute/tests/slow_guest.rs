@@ -3,7 +3,7 @@
 use guestcluster_pki::{CertificateAuthority, OPERATOR_LIFETIME, Validity};
 use guestcluster_planner::model::action::CaKind;
 use guestcluster_planner::model::observed::{Meta, Secret, Service, Slice, Vmi};
-use guestcluster_shell::clock::now;
+use guestcluster_runtime::clock::now;
 
 use super::*;
 use crate::guest::client_cache::ClientKey;

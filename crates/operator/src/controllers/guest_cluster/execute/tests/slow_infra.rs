@@ -1,6 +1,6 @@
 //! Reconciles while every request to the infrastructure takes 10 s. The clock is paused.
 
-use guestcluster_shell::queue::Limits;
+use guestcluster_runtime::queue::Limits;
 
 use super::*;
 use crate::controllers::guest_cluster::node_files::check_user_data;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use guestcluster_planner::model::observed::{Etcd, Guest, Observed, Probe};
-use guestcluster_shell::apply::Writer;
+use guestcluster_runtime::apply::Writer;
 
 use crate::controllers::guest_cluster::guest_clients::GuestClients;
 use crate::controllers::guest_cluster::scope::Scope;

@@ -5,7 +5,7 @@ use guestcluster_api::spec::GuestCluster;
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_planner::model::desired::{Desired, InForce, Settings};
 use guestcluster_planner::model::observed::EtcdMember;
-use guestcluster_shell::store::NamespacedName;
+use guestcluster_runtime::store::NamespacedName;
 use rstest::rstest;
 
 use super::*;
@@ -115,7 +115,7 @@ fn skips_a_control_plane_that_a_restore_stops(#[case] phase: RestorePhase, #[cas
             }),
             ..GuestClusterStatus::default()
         }),
-        ..guestcluster_testkit::build::cluster("a").build()
+        ..guestcluster_simulator::build::cluster("a").build()
     };
     let scope = Scope {
         key: &NamespacedName::new("n", "a"),

@@ -2,7 +2,7 @@
 
 use guestcluster_envtest::{Server, tools};
 use guestcluster_planner::model::observed::{Guest, Probe};
-use guestcluster_shell::apply::Writer;
+use guestcluster_runtime::apply::Writer;
 use kube::Client;
 use serde_json::{Value, json};
 

@@ -3,7 +3,7 @@
 use guestcluster_envtest::{Server, tools};
 use guestcluster_planner::model::volumes::ReclaimPolicy::{Delete, Retain};
 use guestcluster_planner::model::volumes::snapshots::Snapshot;
-use guestcluster_shell::apply::Writer;
+use guestcluster_runtime::apply::Writer;
 use serde_json::{Value, json};
 
 use super::*;
