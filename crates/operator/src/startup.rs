@@ -16,7 +16,6 @@ use anyhow::Context as _;
 use guestcluster_api::labels::managers;
 use guestcluster_planner::model::desired::Settings;
 use guestcluster_runtime::apply::Writer;
-use guestcluster_runtime::backoff::Jitter;
 use guestcluster_runtime::client::connect;
 use guestcluster_runtime::clock::monotonic;
 use guestcluster_runtime::events::Events;
@@ -216,12 +215,11 @@ async fn run_controllers(
         concurrency: args.concurrency,
         ..Limits::default()
     };
-    let clusters = Loop::new(queues.clusters, limits, Jitter::from_seed(rand::random()))
+    let clusters = Loop::new(queues.clusters, limits)
         .fair_by(|key| &key.namespace)
         .heartbeat(diagnostics.health.heartbeat("reconcile", STALL_TIMEOUT))
         .metrics(context.metrics.clone());
-    let jitter = Jitter::from_seed(rand::random());
-    let maintenances = Loop::new(queues.maintenances, Limits::default(), jitter)
+    let maintenances = Loop::new(queues.maintenances, Limits::default())
         .heartbeat(diagnostics.health.heartbeat("maintenance", STALL_TIMEOUT));
     let reconcile_cluster = |key: NamespacedName| async move { context.reconcile(&key).await };
     let reconcile_maintenance =

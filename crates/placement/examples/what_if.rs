@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use fastrand::Rng;
 use guestcluster_capacity::{Host, Launcher, Quantity, Requests, Usage};
 use guestcluster_placement::{Fleet, Machine, Outcome, Requirements, WhatIf};
 
@@ -14,19 +15,6 @@ const GIB: u64 = 1 << 30;
 const SIZES: [(u64, u64, usize); 4] = [(2, 8, 8), (4, 16, 4), (8, 32, 2), (16, 64, 1)];
 const ZONE: &str = "topology.kubernetes.io/zone";
 const ZONES: usize = 3;
-
-/// A deterministic random number generator (SplitMix64).
-struct Rng(u64);
-
-impl Rng {
-    fn below(&mut self, end: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        usize::try_from((mixed ^ (mixed >> 31)) >> 1).unwrap_or_default() % end
-    }
-}
 
 /// How many CPUs are free on each host.
 #[derive(Clone, Copy)]
@@ -97,7 +85,7 @@ fn size((cpus, gib, _): (u64, u64, usize), extra: usize) -> (Requests, Requireme
 /// Generates guests with three anti-affine control-plane machines and two workers. One machine in a
 /// hundred is migrating.
 fn fixture(hosts: usize, machines: usize, scenario: Scenario) -> Fixture {
-    let mut rng = Rng(1);
+    let mut rng = Rng::with_seed(1);
     let mut fixture = Fixture {
         hosts: Vec::new(),
         usage: Usage::default(),
@@ -115,16 +103,16 @@ fn fixture(hosts: usize, machines: usize, scenario: Scenario) -> Fixture {
         let mut class = if role < 3 {
             guest % 2
         } else {
-            kinds[rng.below(kinds.len())]
+            kinds[rng.usize(..kinds.len())]
         };
         if let Scenario::Odd = scenario {
             fixture.sizes.push(size(SIZES[class], number));
             class = fixture.sizes.len() - 1;
         }
         // Put the machines of a guest on different hosts.
-        let at = (rng.below(hosts / 5) * 5 + role) % hosts;
+        let at = (rng.usize(..hosts / 5) * 5 + role) % hosts;
         let mut places = vec![format!("host-{at:04}")];
-        if rng.below(100) == 0 {
+        if rng.usize(..100) == 0 {
             places.push(format!("host-{:04}", (at + 5) % hosts));
         }
         for place in &places {
@@ -160,9 +148,9 @@ fn add_hosts(fixture: &mut Fixture, hosts: usize, scenario: Scenario, rng: &mut 
             Scenario::Roomy => 24,
             // A host runs about 100 CPUs, and roughly that many are free across the others.
             Scenario::Tight | Scenario::Odd => {
-                [0, 1, 3, 5, 9][rng.below(5)] * 100 / hosts.min(100) as u64
+                [0, 1, 3, 5, 9][rng.usize(..5)] * 100 / hosts.min(100) as u64
             }
-            Scenario::Puzzle if number % (hosts / 10) == 0 => share + rng.below(5) as u64,
+            Scenario::Puzzle if number % (hosts / 10) == 0 => share + rng.usize(..5) as u64,
             Scenario::Puzzle => 0,
         };
         let used = fixture

@@ -1,9 +1,6 @@
 //! Per-object retry delays, by error class and number of consecutive failures.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::error::Class;
@@ -15,46 +12,8 @@ pub(crate) const CAP: Duration = Duration::from_secs(5 * 60);
 /// Delay after a [`Class::Bug`] error, which only a new release can fix.
 pub(crate) const BUG: Duration = Duration::from_secs(10 * 60);
 
-/// A source of fractions in `[0, 1)` that spreads retries of many objects over time.
-#[derive(Clone)]
-pub struct Jitter(Arc<dyn Fn() -> f64 + Send + Sync>);
-
-impl Jitter {
-    /// Wraps a random source. Values outside `[0, 1)` are clamped.
-    pub fn new(source: impl Fn() -> f64 + Send + Sync + 'static) -> Self {
-        Self(Arc::new(source))
-    }
-
-    /// Creates a deterministic source. Seed each process differently, so that replicas do not retry
-    /// in lockstep.
-    pub fn from_seed(seed: u64) -> Self {
-        let state = AtomicU64::new(seed);
-        Self::new(move || fraction(state.fetch_add(GOLDEN_GAMMA, Ordering::Relaxed)))
-    }
-
-    /// Returns the next fraction.
-    pub fn next(&self) -> f64 {
-        (self.0)().clamp(0.0, 1.0 - f64::EPSILON)
-    }
-}
-
-impl fmt::Debug for Jitter {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Jitter")
-    }
-}
-
-/// The increment of SplitMix64 (Steele, Lea, Flood 2014): 2^64 over the golden ratio, made odd.
-const GOLDEN_GAMMA: u64 = 0x9e37_79b9_7f4a_7c15;
-
-/// Mixes a SplitMix64 state and maps the upper 32 bits to `[0, 1)`.
-fn fraction(state: u64) -> f64 {
-    let mut bits = state.wrapping_add(GOLDEN_GAMMA);
-    bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    let upper = u32::try_from((bits ^ (bits >> 31)) >> 32).unwrap_or(u32::MAX);
-    f64::from(upper) / (f64::from(u32::MAX) + 1.0)
-}
+/// Returns a fraction in `[0, 1)` that spreads retries of many objects over time.
+pub(crate) type Jitter = fn() -> f64;
 
 /// Returns the delay after `failures` consecutive failures. `jitter` is in `[0, 1)`.
 ///
@@ -108,7 +67,7 @@ impl<Id: Ord + Clone> Backoff<Id> {
             *count = (*count).min(1);
         }
         *count = count.saturating_add(1);
-        delay(class, *count, self.jitter.next())
+        delay(class, *count, (self.jitter)())
     }
 
     /// Resets the object's failure count.
@@ -152,7 +111,7 @@ mod tests {
 
     #[test]
     fn success_resets_only_its_object() {
-        let mut backoff = Backoff::new(Jitter::new(|| 0.0));
+        let mut backoff = Backoff::new(|| 0.0);
         for id in ["a", "a", "b"] {
             backoff.failed(&id, Class::Transient, false);
         }
@@ -166,7 +125,7 @@ mod tests {
 
     #[test]
     fn progress_resets_to_short_delay() {
-        let mut backoff = Backoff::new(Jitter::new(|| 0.0));
+        let mut backoff = Backoff::new(|| 0.0);
         let waits: Vec<_> = [false, false, false, false, true, true, true]
             .map(|made_progress| backoff.failed(&"a", Class::Transient, made_progress))
             .into();
@@ -175,16 +134,6 @@ mod tests {
             .map(|_| backoff.failed(&"b", Class::Conflict, true))
             .collect();
         assert_eq!(seconds(&conflicts), [0.0, 0.5, 0.5]);
-    }
-
-    #[test]
-    fn jitter_depends_only_on_seed() {
-        let draws = |seed| {
-            let jitter = Jitter::from_seed(seed);
-            (0..8).map(|_| jitter.next()).collect::<Vec<_>>()
-        };
-        assert_eq!(draws(7), draws(7));
-        assert_ne!(draws(7), draws(8));
     }
 
     proptest! {
@@ -196,14 +145,6 @@ mod tests {
         ) {
             let cap = if class == Class::Bug { BUG } else { CAP };
             prop_assert!(delay(class, failures, jitter) <= cap);
-        }
-
-        #[test]
-        fn jitter_is_in_unit_interval(seed: u64) {
-            let jitter = Jitter::from_seed(seed);
-            for _ in 0..32 {
-                prop_assert!((0.0..1.0).contains(&jitter.next()));
-            }
         }
     }
 }

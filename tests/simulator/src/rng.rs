@@ -2,7 +2,7 @@
 
 #[derive(Clone, Debug)]
 pub(crate) enum Rng {
-    /// SplitMix64, which is reproducible across platforms.
+    /// SplitMix64. A library may change its sequence, and the stored seeds would then replay other histories.
     Seeded(u64),
     /// No random delays or failures: the caller controls the order of events.
     Disabled,

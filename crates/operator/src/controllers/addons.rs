@@ -10,7 +10,6 @@ use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use guestcluster_planner::features::addons::sync;
-use guestcluster_runtime::backoff::Jitter;
 use guestcluster_runtime::health::Health;
 use guestcluster_runtime::queue::{Limits, Loop, Queue, Requeue};
 use guestcluster_runtime::shutdown::Shutdown;
@@ -53,15 +52,11 @@ pub(crate) async fn run(
         reconcile: SYNC_TIMEOUT,
         ..Limits::default()
     };
-    Loop::new(
-        context.syncs.queue.clone(),
-        limits,
-        Jitter::from_seed(rand::random()),
-    )
-    .fair_by(|key| &key.namespace)
-    .heartbeat(health.heartbeat("addons", STALL_TIMEOUT))
-    .run(shutdown, |key| Box::pin(reconcile(context, &clusters, key)))
-    .await;
+    Loop::new(context.syncs.queue.clone(), limits)
+        .fair_by(|key| &key.namespace)
+        .heartbeat(health.heartbeat("addons", STALL_TIMEOUT))
+        .run(shutdown, |key| Box::pin(reconcile(context, &clusters, key)))
+        .await;
 }
 
 async fn reconcile(

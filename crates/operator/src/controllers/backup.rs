@@ -19,7 +19,6 @@ use guestcluster_planner::features::backup::{
 };
 use guestcluster_planner::model::desired::Settings;
 use guestcluster_runtime::apply::{Deleted, Target, Writer};
-use guestcluster_runtime::backoff::Jitter;
 use guestcluster_runtime::clock::{monotonic, now};
 use guestcluster_runtime::error::{Class, Classify};
 use guestcluster_runtime::events::{EventRecord, Events, Severity};
@@ -80,7 +79,7 @@ pub(crate) async fn run(
         }
         .run()
     };
-    Loop::new(queue, Limits::default(), Jitter::from_seed(rand::random()))
+    Loop::new(queue, Limits::default())
         .heartbeat(health.heartbeat("backup", STALL_TIMEOUT))
         .run(shutdown, reconcile)
         .await;

@@ -13,7 +13,6 @@ use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::fleet::baking::{self, Bake, BakeKey, Retention, Write};
 use guestcluster_planner::model::action::Blocker;
 use guestcluster_planner::model::desired::Settings;
-use guestcluster_runtime::backoff::Jitter;
 use guestcluster_runtime::clock::{monotonic, now};
 use guestcluster_runtime::expectations::Expectations;
 use guestcluster_runtime::health::Health;
@@ -66,7 +65,7 @@ pub(crate) async fn run(
         failed_writes: Mutex::default(),
     };
     let queue = context.bakes.queue.clone();
-    Loop::new(queue, Limits::default(), Jitter::from_seed(rand::random()))
+    Loop::new(queue, Limits::default())
         .heartbeat(health.heartbeat("baking", STALL_TIMEOUT))
         .run(shutdown, |_| Box::pin(reconcile(context, state, guests)))
         .await;

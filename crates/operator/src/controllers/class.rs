@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use guestcluster_planner::fleet::class::class_status;
 use guestcluster_runtime::apply::Writer;
-use guestcluster_runtime::backoff::Jitter;
 use guestcluster_runtime::clock::now;
 use guestcluster_runtime::events::Events;
 use guestcluster_runtime::expectations::Expectations;
@@ -52,7 +51,7 @@ pub(crate) async fn run(
         writer: context.status_writer,
         leader: context.leader,
     };
-    Loop::new(queue, Limits::default(), Jitter::from_seed(rand::random()))
+    Loop::new(queue, Limits::default())
         .heartbeat(health.heartbeat("class", STALL_TIMEOUT))
         .run(shutdown, |key| {
             Reconcile {

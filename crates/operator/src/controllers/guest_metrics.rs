@@ -16,7 +16,6 @@ use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use guestcluster_runtime::backoff::Jitter;
 use guestcluster_runtime::clock::{Instant, monotonic};
 use guestcluster_runtime::metrics::{Metrics, Sink};
 use guestcluster_runtime::queue::{Limits, Loop, Requeue};
@@ -57,8 +56,7 @@ pub(crate) async fn run(context: Context<'_>, metrics: &Metrics, shutdown: &Shut
         resync: context.interval * 3,
         ..Limits::default()
     };
-    let jitter = Jitter::from_seed(rand::random());
-    Loop::new(context.targets.queue.clone(), limits, jitter)
+    Loop::new(context.targets.queue.clone(), limits)
         .fair_by(|key| &key.namespace)
         .run(shutdown, |key| Box::pin(context.reconcile(&readings, key)))
         .await;

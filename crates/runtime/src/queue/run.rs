@@ -52,12 +52,12 @@ impl<Id> Loop<Id>
 where
     Id: Ord + Clone + Display,
 {
-    /// Creates a loop. `jitter` spreads retries and resyncs.
-    pub fn new(queue: Queue<Id>, limits: Limits, jitter: Jitter) -> Self {
+    /// Creates a loop.
+    pub fn new(queue: Queue<Id>, limits: Limits) -> Self {
         Self {
             queue,
             limits,
-            jitter,
+            jitter: rand::random,
             heartbeat: None,
             metrics: None,
         }
@@ -94,7 +94,7 @@ where
         Fut: Future<Output = Result<Requeue, E>>,
         E: Classify,
     {
-        let mut backoff = Backoff::new(self.jitter.clone());
+        let mut backoff = Backoff::new(self.jitter);
         let mut running = FuturesUnordered::new();
         let mut started: BTreeMap<Id, Instant> = BTreeMap::new();
         let requested = shutdown.requested();
@@ -185,7 +185,7 @@ where
     }
 
     fn requeue_delay(&self, requeue: Requeue) -> Option<Duration> {
-        let resync = jittered(self.limits.resync, self.jitter.next());
+        let resync = jittered(self.limits.resync, (self.jitter)());
         match requeue {
             Requeue::OnChange => Some(resync),
             Requeue::After(wait) => Some(wait.min(resync)),

@@ -7,7 +7,6 @@ use guestcluster_api::host_maintenance::HostMaintenance;
 use guestcluster_cluster_api::serve::observed::Schema;
 use guestcluster_external_apis::core::HostNode;
 use guestcluster_runtime::apply::Writer;
-use guestcluster_runtime::backoff::Jitter;
 use guestcluster_runtime::health::Health;
 use guestcluster_runtime::queue::{Limits, Loop};
 use guestcluster_runtime::shutdown::Shutdown;
@@ -184,11 +183,10 @@ async fn run_controllers(
     shutdown: &Shutdown,
 ) {
     let follow = context.follow_crds(client, queues.templates.clone());
-    let jitter = || Jitter::from_seed(rand::random());
-    let clusters = Loop::new(queues.clusters, Limits::default(), jitter())
+    let clusters = Loop::new(queues.clusters, Limits::default())
         .fair_by(|key| &key.namespace)
         .heartbeat(health.heartbeat("capk-provider", STALL_TIMEOUT));
-    let templates = Loop::new(queues.templates, Limits::default(), jitter());
+    let templates = Loop::new(queues.templates, Limits::default());
     let reconcile_cluster = |key: NamespacedName| async move { context.reconcile(&key).await };
     let reconcile_template =
         |key: NamespacedName| async move { context.reconcile_template(&key).await };

@@ -32,8 +32,11 @@ impl Classify for Failure {
     }
 }
 
-fn no_jitter() -> Jitter {
-    Jitter::new(|| 0.0)
+fn without_jitter<Id: Ord + Clone + Display>(queue: Queue<Id>, limits: Limits) -> Loop<Id> {
+    Loop {
+        jitter: || 0.0,
+        ..Loop::new(queue, limits)
+    }
 }
 
 fn limits(concurrency: usize) -> Limits {
@@ -93,7 +96,7 @@ async fn debounces_bursts() {
         log.write(name);
         async { Ok::<_, Failure>(Requeue::Gone) }
     };
-    let run = Loop::new(queue.clone(), limits(2), no_jitter()).run(&shutdown, reconcile);
+    let run = without_jitter(queue.clone(), limits(2)).run(&shutdown, reconcile);
     tokio::join!(run, writes, stop_after(stop, 10));
     assert_eq!(log.lines(), [(1, "a")]);
 }
@@ -115,7 +118,7 @@ async fn change_during_reconcile_requeues() {
             Ok::<_, Failure>(Requeue::Gone)
         }
     };
-    let run = Loop::new(queue.clone(), limits(2), no_jitter()).run(&shutdown, reconcile);
+    let run = without_jitter(queue.clone(), limits(2)).run(&shutdown, reconcile);
     tokio::join!(run, writes, stop_after(stop, 30));
     assert_eq!(log.lines(), [(0, "a"), (2, "b"), (5, "a")]);
 }
@@ -134,7 +137,7 @@ async fn slow_group_leaves_slots_for_others() {
             Ok::<_, Failure>(Requeue::Gone)
         }
     };
-    let fair = Loop::new(queue, limits(4), no_jitter()).fair_by(|name| &name[..1]);
+    let fair = without_jitter(queue, limits(4)).fair_by(|name| &name[..1]);
     tokio::join!(fair.run(&shutdown, reconcile), stop_after(stop, 200));
     assert_eq!(log.lines()[3..], [(0, "b1"), (60, "a4")]);
 }
@@ -157,7 +160,7 @@ async fn starts_with_hanging_servers(keys: Range<usize>) -> Vec<u64> {
             Ok::<_, Failure>(Requeue::Gone)
         }
     };
-    let run = Loop::new(queue.clone(), limits(1), no_jitter()).run(&shutdown, reconcile);
+    let run = without_jitter(queue.clone(), limits(1)).run(&shutdown, reconcile);
     tokio::join!(run, stop_after(stop, 15));
     log.lines().into_iter().map(|(second, _)| second).collect()
 }
@@ -193,7 +196,7 @@ async fn limits_concurrency() {
             Ok::<_, Failure>(Requeue::Gone)
         }
     };
-    let run = Loop::new(queue.clone(), limits(2), no_jitter()).run(&shutdown, reconcile);
+    let run = without_jitter(queue.clone(), limits(2)).run(&shutdown, reconcile);
     tokio::join!(run, stop_after(stop, 30));
     assert_eq!(log.lines(), [(0, "a"), (0, "b"), (5, "c")]);
 }
@@ -215,7 +218,7 @@ async fn resync_caps_requeue_delay() {
         };
         async move { Ok::<_, Failure>(requeue) }
     };
-    let run = Loop::new(queue.clone(), limits(1), no_jitter()).run(&shutdown, reconcile);
+    let run = without_jitter(queue.clone(), limits(1)).run(&shutdown, reconcile);
     tokio::join!(run, stop_after(stop, 1000));
     // With zero jitter the resync takes half of its ten minutes.
     assert_eq!(
@@ -243,7 +246,7 @@ async fn backs_off_by_class_until_success() {
         let result = results.lock().unwrap().pop().unwrap();
         async { result }
     };
-    let run = Loop::new(queue.clone(), limits(1), no_jitter()).run(&shutdown, reconcile);
+    let run = without_jitter(queue.clone(), limits(1)).run(&shutdown, reconcile);
     tokio::join!(run, stop_after(stop, 1000));
     let times: Vec<_> = log.lines().iter().map(|(at, _)| *at).collect();
     // 0.5, 1 and 2 s after transient failures; 1 s as asked for; at once after a conflict; 150 s.
@@ -267,7 +270,7 @@ async fn progress_keeps_backoff_short() {
             }
         }
     };
-    let run = Loop::new(queue.clone(), limits(1), no_jitter()).run(&shutdown, reconcile);
+    let run = without_jitter(queue.clone(), limits(1)).run(&shutdown, reconcile);
     tokio::join!(run, stop_after(stop, 1000));
     let last = log.lines().last().copied().unwrap();
     assert_eq!((log.lines().len(), last), (21, (19, "a")));
@@ -282,7 +285,7 @@ async fn retries_timed_out_reconcile() {
         log.write(name);
         std::future::pending::<Result<Requeue, Failure>>()
     };
-    let run = Loop::new(queue.clone(), limits(1), no_jitter()).run(&shutdown, reconcile);
+    let run = without_jitter(queue.clone(), limits(1)).run(&shutdown, reconcile);
     let (cancelled, ()) = tokio::join!(run, stop_after(stop, 400));
     assert_eq!(log.lines(), [(0, "a"), (300, "a")]);
     assert_eq!(cancelled, ["a"], "at the end of the drain");
@@ -304,7 +307,7 @@ async fn shutdown_drains_running_reconciles() {
             Ok::<_, Failure>(Requeue::OnChange)
         }
     };
-    let run = Loop::new(queue.clone(), limits(1), no_jitter()).run(&shutdown, reconcile);
+    let run = without_jitter(queue.clone(), limits(1)).run(&shutdown, reconcile);
     let (cancelled, ()) = tokio::join!(run, stop_after(stop, 5));
     assert_eq!(
         (log.lines(), *finished.lock().unwrap()),
@@ -321,7 +324,7 @@ async fn idle_loop_stays_live() {
     let queue = Queue::<&str>::new(Duration::ZERO);
     let (stop, shutdown) = channel();
     let reconcile = |_| async { Ok::<_, Failure>(Requeue::Gone) };
-    let run = Loop::new(queue, limits(1), no_jitter())
+    let run = without_jitter(queue, limits(1))
         .heartbeat(heartbeat)
         .run(&shutdown, reconcile);
     let watch = async {
@@ -357,7 +360,7 @@ async fn backoff_does_not_delay_unaffected_work() {
         log.write(name);
         async { Err(Partial) }
     };
-    let run = Loop::new(queue, limits(1), no_jitter()).run(&shutdown, reconcile);
+    let run = without_jitter(queue, limits(1)).run(&shutdown, reconcile);
     tokio::join!(run, stop_after(stop, 61));
     assert!(log.lines().len() >= 30, "{:?}", log.lines());
 }
