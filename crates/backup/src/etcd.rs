@@ -1,6 +1,6 @@
 //! Reads one etcd member through its JSON gateway.
 
-use std::io::{self, BufRead, Cursor, Read, Write};
+use std::io::{self, BufRead, BufReader, Cursor, Read, Write};
 use std::path::Path;
 use std::time::Duration;
 
@@ -8,18 +8,18 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use guestcluster_api::release::Release;
 use guestcluster_external_apis::etcd as gateway;
-use http::Method;
+use reqwest::blocking::Client;
 use ring::digest::SHA256_OUTPUT_LEN;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::transport::{Body, Client};
+use crate::transport::{Body, direct_client, root_cause};
 use crate::{Error, Hashed, failed, read_text};
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 /// etcd sends 32 KiB of the snapshot per line.
 const MAX_LINE_BYTES: u64 = 4 << 20;
+const BUFFER_BYTES: usize = 64 << 10;
 
 /// Client credentials in PEM.
 pub struct Tls {
@@ -94,14 +94,14 @@ impl Member {
     pub fn new(url: &str, tls: Option<&Tls>) -> Result<Self, Error> {
         let identity = tls.map(|tls| (&*tls.certificate, &*tls.key));
         Ok(Self {
-            client: Client::new(tls.map(|tls| &*tls.ca), identity)?,
+            client: direct_client(tls.map(|tls| &*tls.ca), identity)?,
             url: url.to_owned(),
         })
     }
 
     /// Returns the member's status. Needs no leader.
     pub fn status(&self) -> Result<Status, Error> {
-        let body = self.post(gateway::STATUS_PATH, &json!({}), STATUS_TIMEOUT)?;
+        let body = self.post(gateway::STATUS_PATH, &json!({}), Some(STATUS_TIMEOUT))?;
         let status = Status::parse(&parse(body)?);
         Ok(status.ok_or_else(|| io::Error::other("etcd returned an invalid status"))?)
     }
@@ -118,19 +118,25 @@ impl Member {
 
     /// Starts a snapshot. Needs no leader.
     pub fn snapshot(&self) -> Result<Snapshot, Error> {
-        let body = self.post("/v3/maintenance/snapshot", &json!({}), REQUEST_TIMEOUT)?;
-        Ok(Snapshot::new(Box::new(body))?)
+        let body = self.post("/v3/maintenance/snapshot", &json!({}), None)?;
+        Ok(Snapshot::new(Box::new(BufReader::with_capacity(
+            BUFFER_BYTES,
+            body,
+        )))?)
     }
 
     pub(crate) fn call(&self, path: &str, request: &Value) -> io::Result<Value> {
-        parse(self.post(path, request, REQUEST_TIMEOUT)?)
+        parse(self.post(path, request, None)?)
     }
 
-    fn post(&self, path: &str, request: &Value, limit: Duration) -> io::Result<Body> {
+    /// `limit` covers the whole response.
+    fn post(&self, path: &str, request: &Value, limit: Option<Duration>) -> io::Result<Body> {
         let url = format!("{}{path}", self.url);
-        let response = self
-            .client
-            .send(Method::POST, &url, request.to_string().into(), limit);
+        let mut request = self.client.post(&url).body(request.to_string());
+        if let Some(limit) = limit {
+            request = request.timeout(limit);
+        }
+        let response = request.send().map_err(|error| root_cause(&error));
         let response = response.map_err(failed(format!("reach etcd at {}", self.url)))?;
         if !response.status().is_success() {
             return Err(io::Error::other(format!(
@@ -138,7 +144,7 @@ impl Member {
                 response.status()
             )));
         }
-        Ok(response.into_body())
+        Ok(Body(response))
     }
 }
 

@@ -67,7 +67,7 @@ const LAYERS: &[Layer] = &[
         ],
     ),
     with_io("runtime", &["yaml"]),
-    with_io("backup", &["api", "external-apis"]),
+    with_io("backup", &["api", "external-apis", "runtime"]),
     with_io(
         "operator",
         &[

@@ -2,7 +2,7 @@ use std::net::TcpListener;
 
 use super::*;
 use crate::archive::Manifest;
-use crate::transport::Client;
+use crate::transport::direct_client;
 
 fn error_after(edit: impl FnOnce(&mut Header)) -> String {
     error_with(&["prod-ca"], edit)
@@ -135,7 +135,7 @@ fn serves_only_clients_of_the_etcd_ca() {
     fs::write(dir.path().join(SNAPSHOT), "data").unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let get = |identity: Option<&Tls>, path: &str| {
-        let client = Client::new(
+        let client = direct_client(
             Some(&tls.ca),
             identity.map(|tls| (&*tls.certificate, &*tls.key)),
         )
@@ -150,8 +150,7 @@ fn serves_only_clients_of_the_etcd_ca() {
                     &|| 7,
                 )
             });
-            let response = client.send(http::Method::GET, &url, "".into(), IO_TIMEOUT);
-            response.ok()?.into_body().text().ok()
+            client.get(&url).send().ok()?.text().ok()
         })
     };
     assert_eq!(get(Some(&tls), "snapshot.db").unwrap(), "data");

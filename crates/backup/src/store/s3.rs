@@ -5,22 +5,23 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
 use guestcluster_api::backup::S3Destination;
-use http::{HeaderMap, HeaderName, Method, Response, StatusCode};
-use hyper::body::Bytes;
+use guestcluster_runtime::client::proxy;
+use http::{HeaderMap, HeaderName, Method, StatusCode, Uri};
 use md5::{Digest, Md5};
+use reqwest::blocking::{Client, Response};
 use rusty_s3::actions::{CreateMultipartUpload, ListObjectsV2};
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 
 use super::s3_failure::Failure;
 use super::{Backend, StoredFile, Upload, with_slash};
 use crate::failed;
-use crate::transport::{Body, Client, proxy};
+use crate::transport::{Body, root_cause, s3_client};
 
 /// S3 needs 5 MiB or more, and allows 10,000 parts.
 const PART_BYTES: usize = 8 << 20;
 const SIGNATURE_LIFETIME: Duration = Duration::from_secs(900);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRY_SECONDS: [u64; 3] = [1, 2, 4];
 const CONTENT_MD5: &str = "content-md5";
 
@@ -40,7 +41,7 @@ pub struct S3Credentials {
 pub struct S3Options {
     /// The token of temporary credentials.
     pub session_token: Option<String>,
-    /// URL of an HTTP proxy, or empty for none. Overrides `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.
+    /// URL of a proxy, or empty for none. Overrides `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.
     pub proxy: Option<String>,
 }
 
@@ -49,10 +50,22 @@ impl S3Options {
     pub const SESSION_TOKEN_KEY: &str = "sessionToken";
     /// The Secret's key for [`Self::proxy`].
     pub(crate) const PROXY_KEY: &str = "proxy";
+
+    fn proxy_for(&self, server: &Uri) -> io::Result<Option<Uri>> {
+        match self.proxy.as_deref().map(str::trim) {
+            Some("") => Ok(None),
+            // The URL may contain a password, so the error does not quote it.
+            Some(url) => proxy::select(server, Some(url)).map_err(|_| {
+                io::Error::other("the S3 Secret's key proxy must be http://HOST:PORT, or empty")
+            }),
+            None => proxy::select(server, None).map_err(io::Error::other),
+        }
+    }
 }
 
 pub(super) struct S3 {
     client: Client,
+    proxy: Option<Uri>,
     bucket: Bucket,
     credentials: Credentials,
     prefix: String,
@@ -78,7 +91,7 @@ impl S3 {
             .as_str()
             .parse()
             .map_err(failed(&action))?;
-        let proxy = proxy::select(options.proxy.as_deref(), &url)?;
+        let proxy = options.proxy_for(&url)?;
         // Secrets created from files often end with a newline.
         let (id, key) = (secret.access_key_id.trim(), secret.secret_key.trim());
         let credentials = match options.session_token.as_deref().map(str::trim) {
@@ -86,7 +99,8 @@ impl S3 {
             Some(token) => Credentials::new_with_token(id, key, token),
         };
         Ok(Self {
-            client: Client::for_s3(secret.ca.as_deref(), proxy)?,
+            client: s3_client(secret.ca.as_deref(), proxy.as_ref())?,
+            proxy,
             bucket,
             credentials,
             prefix: with_slash(destination.prefix.as_deref().unwrap_or_default()),
@@ -97,8 +111,8 @@ impl S3 {
         format!("{}{file}", self.prefix)
     }
 
-    fn send<'a>(&self, action: &impl S3Action<'a>, body: &Bytes) -> io::Result<Response<Body>> {
-        Ok(self.send_with(action, &HeaderMap::new(), body)?)
+    fn send<'a>(&self, action: &impl S3Action<'a>, body: &Bytes) -> io::Result<Body> {
+        Ok(Body(self.send_with(action, &HeaderMap::new(), body)?))
     }
 
     /// Sends a request, retrying network and server errors.
@@ -107,30 +121,30 @@ impl S3 {
         action: &A,
         headers: &HeaderMap,
         body: &Bytes,
-    ) -> Result<Response<Body>, Failure> {
+    ) -> Result<Response, Failure> {
         let method = A::METHOD.to_str().parse::<Method>();
         let method = method.map_err(|error| Failure::of_transport(&error))?;
         let mut delays = RETRY_SECONDS.into_iter();
         loop {
             let mut url = action.sign(SIGNATURE_LIFETIME);
-            let response = self.client.send_with(
-                method.clone(),
-                url.as_str(),
-                headers.clone(),
-                body.clone(),
-                REQUEST_TIMEOUT,
-            );
-            let mut failure = match response {
+            let request = self.client.request(method.clone(), url.as_str());
+            let mut request = request.headers(headers.clone());
+            // Some S3 services answer 411 to a POST without a length.
+            if matches!(method, Method::POST | Method::PUT) {
+                request = request.body(body.clone());
+            }
+            let mut failure = match request.send() {
                 Ok(response) if response.status().is_success() => return Ok(response),
                 Ok(response) => {
                     let status = response.status();
-                    Failure::of_response(status, &response.into_body().text().unwrap_or_default())
+                    Failure::of_response(status, &Body(response).text().unwrap_or_default())
                 }
-                Err(error) => Failure::of_transport(&error),
+                Err(error) => Failure::of_transport(&root_cause(&error)),
             };
             let Some(seconds) = delays.next().filter(|_| failure.is_transient) else {
                 url.set_query(None);
-                let proxy = self.client.proxy();
+                let proxy = self.proxy.as_ref().and_then(Uri::authority);
+                let proxy = proxy.and_then(|own| own.as_str().rsplit('@').next());
                 let route = proxy.map(|proxy| format!(" through the proxy {proxy}"));
                 let route = route.unwrap_or_default();
                 failure.message = format!("S3 {method} {url}{route} failed: {}", failure.message);
@@ -141,7 +155,7 @@ impl S3 {
     }
 
     fn text<'a>(&self, action: &impl S3Action<'a>, body: &Bytes) -> io::Result<String> {
-        self.send(action, body)?.into_body().text()
+        self.send(action, body)?.text()
     }
 }
 
@@ -181,7 +195,7 @@ impl Backend for S3 {
     fn get(&self, file: &str) -> io::Result<Box<dyn Read + Send>> {
         let key = self.key(file);
         let action = self.bucket.get_object(Some(&self.credentials), &key);
-        Ok(Box::new(self.send(&action, &Bytes::new())?.into_body()))
+        Ok(Box::new(self.send(&action, &Bytes::new())?))
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<StoredFile>> {

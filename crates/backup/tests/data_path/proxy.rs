@@ -12,6 +12,9 @@ use serde_json::{Value, json};
 use super::s3_servers::{LOOPBACK, assert_round_trip, open, rclone};
 use super::{assert_fails, header, keys, tools};
 
+/// Linux connects this address to loopback, but the variables exempt only loopback's own addresses.
+const THIS_HOST: &str = "0.0.0.0";
+
 fn port(server: &S3Server) -> u16 {
     server.endpoint.rsplit(':').next().unwrap().parse().unwrap()
 }
@@ -21,10 +24,10 @@ fn set_proxy(server: &S3Server, url: &str) {
 }
 
 #[track_caller]
-fn assert_only_tunnels(proxy: &Proxy, server: &S3Server) {
+fn assert_only_tunnels(proxy: &Proxy, host: &str, server: &S3Server) {
     let mut requests = proxy.requests().unwrap();
     requests.dedup();
-    let tunnel = format!("CONNECT 127.0.0.1:{} HTTP/1.1", port(server));
+    let tunnel = format!("CONNECT {host}:{} HTTP/1.1", port(server));
     assert_eq!(requests, [tunnel]);
 }
 
@@ -35,7 +38,7 @@ fn https_is_tunnelled() {
     let proxy = Proxy::start(port(&server)).unwrap();
     set_proxy(&server, &proxy.url());
     assert_round_trip(&open(&server));
-    assert_only_tunnels(&proxy, &server);
+    assert_only_tunnels(&proxy, "127.0.0.1", &server);
 
     set_proxy(&server, &proxy.url().replace("secret", "wrong-password"));
     let message = open(&server).list("").unwrap_err().to_string();
@@ -66,7 +69,7 @@ fn unusable_proxy_is_not_ignored() {
     let dir = tempfile::tempdir().unwrap();
     let s3 = json!({ "endpoint": "https://127.0.0.1", "bucket": "b", "credentialsSecret": "s" });
     let destination = serde_json::from_value(json!({ "s3": s3 })).unwrap();
-    for url in ["socks5://127.0.0.1", "ftp://127.0.0.1", "not a URL"] {
+    for url in ["ftp://127.0.0.1", "not a URL"] {
         for key in ["accessKeyId", "secretKey", "proxy"] {
             fs::write(dir.path().join(key), url).unwrap();
         }
@@ -100,31 +103,38 @@ fn back_up(job: &Value) {
 }
 
 fn back_up_with_each_setting() {
-    let (etcd, server) = (EtcdServer::start(&tools(), None).unwrap(), rclone(LOOPBACK));
+    let etcd = EtcdServer::start(&tools(), None).unwrap();
+    let server = rclone(&format!("{LOOPBACK},IP:{THIS_HOST}"));
     let direct = open(&server);
     let [site, own] = [(); 2].map(|()| Proxy::start(port(&server)).unwrap());
-    let run = |name: &str, no_proxy: &str| {
+    let run = |name: &str, host: &str, no_proxy: &str| {
         let job = json!({
             "destination": server.destination(), "secret": server.dir(),
             "etcd": etcd.plain_url, "file": format!("{name}.tar.gz.age"),
         });
         let output = Command::new(std::env::current_exe().unwrap())
             .args(["--ignored", "variables_apply_to_s3_but_not_to_etcd"])
-            .env("BACKUP_JOB", job.to_string())
+            .env("BACKUP_JOB", job.to_string().replace("127.0.0.1", host))
             .envs([("HTTPS_PROXY", site.url()), ("HTTP_PROXY", site.url())])
             .env("NO_PROXY", no_proxy)
             .output()
             .unwrap();
         assert!(output.status.success(), "{output:?}");
     };
-    run("empty-key", "");
+    run("empty-key", THIS_HOST, "");
     set_proxy(&server, &own.url());
-    run("own-proxy", "127.0.0.1");
-    assert_only_tunnels(&own, &server);
+    run("own-proxy", THIS_HOST, THIS_HOST);
+    assert_only_tunnels(&own, THIS_HOST, &server);
     fs::remove_file(server.dir().join("proxy")).unwrap();
-    run("exempt", ".svc,127.0.0.0/8");
+    run("exempt", THIS_HOST, ".svc,0.0.0.0/8");
+    run(
+        "exempt-port",
+        THIS_HOST,
+        &format!("{THIS_HOST}:{}", port(&server)),
+    );
+    run("loopback", "127.0.0.1", "");
     assert_eq!(site.requests().unwrap(), [""; 0]);
-    run("site-proxy", ".svc");
-    assert_only_tunnels(&site, &server);
-    assert_eq!(direct.list("").unwrap().len(), 4);
+    run("site-proxy", THIS_HOST, ".svc");
+    assert_only_tunnels(&site, THIS_HOST, &server);
+    assert_eq!(direct.list("").unwrap().len(), 6);
 }

@@ -210,9 +210,12 @@ impl Command<'_> {
             ca: value(&secret, CA_KEY).ok().map(String::into_bytes),
         };
         // The Secret's proxy is for Pods. The workstation has its own.
-        let mut options = S3Options::default();
-        options.session_token = value(&secret, S3Options::SESSION_TOKEN_KEY).ok();
-        Ok(Store::s3(s3, &credentials, &options)?)
+        let options = S3Options {
+            session_token: value(&secret, S3Options::SESSION_TOKEN_KEY).ok(),
+            proxy: None,
+        };
+        let s3 = s3.clone();
+        Ok(tokio::task::spawn_blocking(move || Store::s3(&s3, &credentials, &options)).await??)
     }
 
     pub(super) async fn secret(&self, name: &str) -> anyhow::Result<Secret> {
