@@ -99,7 +99,7 @@ impl Layers {
                 .last()
                 .is_some_and(|name| source.impls.contains(name));
             let problem = match self.rank(target) {
-                None => "is an alias or the crate's root; use the path in the item's layer",
+                None => "is in no layer; use the path in the item's layer",
                 Some(_) if module[0] == target[0] => outside.as_str(),
                 other if other >= self.rank(&module) => {
                     "is not in a lower layer; move it down, or pass its result as data"
@@ -254,14 +254,14 @@ mod tests {
     }
 
     #[test]
-    fn rejects_aliases() {
+    fn rejects_paths_outside_the_layers() {
         let texts = [
             "use crate::desired::Pool;",
             "fn f(_: super::Desired) {}",
             "use crate::*;",
             "use crate as root;",
         ];
-        assert_rejected(&PLANNER, "plan", "is an alias", &texts);
+        assert_rejected(&PLANNER, "plan", "is in no layer", &texts);
     }
 
     #[test]
