@@ -221,7 +221,7 @@ pub fn user_data(
             &sources.apt,
         ));
     }
-    // These stay: during an upgrade, machines pull the kube-proxy of another version.
+    // The mirrors stay in the image: during an upgrade, machines pull the kube-proxy of another version.
     for mirror in &sources.registry_mirrors {
         files.push(File::encoded(&hosts_toml(
             &mirror.registry,

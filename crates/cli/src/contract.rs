@@ -151,10 +151,10 @@ fn is_paused(cluster: &KubevirtCluster) -> bool {
     conditions.any(|c| c["type"] == "Paused" && c["status"] == "True")
 }
 
-/// One list, even of a paused Cluster, would keep CAPK from reading any KubevirtCluster.
+/// A list of failure domains, even a paused Cluster's, would keep CAPK from reading any KubevirtCluster.
 ///
-/// The provider withdraws the lists when it sees the contract, and would publish them again before.
-/// It leaves those of paused Clusters, and it may not be running.
+/// The provider withdraws the lists once it sees the contract; until then it would publish them again.
+/// We remove the lists of paused Clusters ourselves, and all lists if the provider is not running.
 async fn clear_failure_domains(client: &Client) -> Result<()> {
     let mut clusters = with_lists(client).await?;
     for poll in 0..MAX_POLLS {

@@ -11,7 +11,7 @@ use crate::client::proxy::{self, InvalidProxy};
 /// Why a kubeconfig yields no configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// It selects no server.
+    /// The kubeconfig selects no server.
     #[error("the kubeconfig has no current context with a server")]
     NoServer,
     /// The selected context is missing.

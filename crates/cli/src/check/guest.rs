@@ -106,7 +106,7 @@ impl<'a> Trial<'a> {
         let mut observed = fleet
             .observe(client, &guest, &desired, fleet.fleet.clone())
             .await?;
-        // That has a finding of its own.
+        // The namespace's label has a finding of its own.
         observed.infra.namespace_for_guests = true;
         Ok(Self {
             client,
@@ -118,7 +118,7 @@ impl<'a> Trial<'a> {
         })
     }
 
-    /// One namespace's quota or policy says nothing about the namespace that the guest will have.
+    /// The checked namespace's quota or policy says nothing about the namespace that the guest will have.
     fn refused(&self, message: String, fix: &str) -> Outcome {
         if self.cluster.has_requested_namespace {
             Outcome::fail(message, fix)

@@ -221,7 +221,7 @@ pub(super) fn manifest(
             class_ref: cluster.requested_spec().class_ref.clone(),
             ..super::revert::without_held_edit(&cluster)?
         };
-        // Those of a waiting upgrade have another version.
+        // The pools' images of a waiting upgrade have another version.
         for pool in cluster
             .spec
             .workers

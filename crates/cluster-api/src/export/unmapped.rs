@@ -14,7 +14,7 @@ use super::node::Node;
 use crate::spec_diff::{self, Path, SavedField};
 use reasons::{Caveat, REASONS};
 
-/// Its default depends on the profile, and `false` loses nothing.
+/// The default of protection depends on the profile, and `false` loses nothing.
 const PROTECTION: &str = "/deletion/protected";
 
 /// A GuestCluster setting without an equivalent in Cluster API or CAPK.

@@ -160,7 +160,7 @@ pub(crate) fn changes(
         .collect()
 }
 
-/// What the guest cannot report is taken from the current labels.
+/// Ranks a machine as a backend. Its current labels stand in for facts that the guest cannot report.
 fn tier(
     context: &Context<'_>,
     machine: &MachineView<'_>,

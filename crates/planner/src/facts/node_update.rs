@@ -15,7 +15,7 @@ use crate::model::observed::GuestNode;
 
 /// The Cluster Autoscaler's taint on a Node that it drains. Its newer releases also cordon the Node.
 const TO_BE_DELETED: &str = "ToBeDeletedByClusterAutoscaler";
-/// Its taint on an unneeded Node.
+/// The Cluster Autoscaler's taint on an unneeded Node.
 const DELETION_CANDIDATE: &str = "DeletionCandidateOfClusterAutoscaler";
 
 /// Reverses [`format_taint`]. Returns `None` for a label key.

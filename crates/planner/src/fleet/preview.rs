@@ -252,7 +252,7 @@ impl Preview {
     }
 }
 
-/// These go whatever the change is.
+/// Returns the deletions of failed machines, which happen whatever the change is.
 fn failed_machines(status: &GuestClusterStatus) -> Vec<Step> {
     let steps = recorded_pools(status).flat_map(|(pool, machines)| {
         let failed = machines

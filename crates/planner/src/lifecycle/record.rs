@@ -190,7 +190,7 @@ impl Record {
             .collect()
     }
 
-    /// What the spec itself says is recorded only for orphaning, after which it may differ.
+    /// Fields of the spec are recorded only for orphaning, after which the spec may differ.
     fn next(&self, context: &Context<'_>) -> Self {
         let (desired, observed, status) = (context.desired, context.unfiltered, context.previous);
         // A class can change these fields without the user, and Velero gives no notice.

@@ -25,7 +25,7 @@ const GIVE_WAY_AFTER: SignedDuration = SignedDuration::from_mins(1);
 /// How a new machine starts.
 pub(crate) struct Start {
     pub(crate) boot: FirstBoot,
-    /// It waits for its turn after it has booted.
+    /// Whether the machine waits for its turn after it has booted.
     pub(crate) waits: bool,
 }
 

@@ -5,12 +5,12 @@ use super::action::Kind;
 /// How an object compares with its manifest.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum State {
-    /// It has not been read yet.
+    /// The object has not been read yet.
     #[default]
     Unknown,
-    /// It has every field of the manifest.
+    /// The object has every field of the manifest.
     Matches,
-    /// It does not exist.
+    /// The object does not exist.
     Missing,
     /// The field at this path differs.
     Altered(String),

@@ -207,7 +207,7 @@ fn severity(
         }
         ConditionType::LiveMigratable if reason == Reason::AddressNotKept => Severity::Warning,
         ConditionType::Remediating if after.status == "True" => Severity::Warning,
-        // These can be False without ever having been True.
+        // These conditions can be False without ever having been True.
         ConditionType::BackupHealthy
         | ConditionType::StorageSpread
         | ConditionType::MtuVerified

@@ -43,7 +43,7 @@ pub(super) fn objects(context: &Context<'_>, published: &[Object]) -> Vec<Object
         rules,
         containers: vec![container(context)],
     };
-    // It would crash during a hibernation, and add a worker for the Pods that wait for a starting guest.
+    // The autoscaler would crash during a hibernation, and add workers while the guest is starting.
     let is_up = context
         .active_machines(names::CONTROL_PLANE_POOL)
         .iter()
@@ -106,7 +106,7 @@ fn container(context: &Context<'_>) -> Value {
         { "name": "CAPI_GROUP", "value": labels::GROUP },
         { "name": "CAPI_VERSION", "value": "v1alpha1" },
     ]);
-    // It caches every Pod of the guest.
+    // The autoscaler caches every Pod of the guest.
     container["resources"]["limits"] = json!({ "cpu": "1", "memory": "2Gi" });
     container
 }

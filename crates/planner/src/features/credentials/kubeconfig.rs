@@ -39,7 +39,7 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
             && !has_drifted
             && existing.server == Some(endpoint::server(&endpoint))
     });
-    // That write changes the resourceVersion.
+    // Annotating the Secret changes its resourceVersion.
     let is_annotated = |action: &Action| matches!(action, Action::Annotate { object, .. } if object.name == name && !observed.rejections.contains_key(&action.id()));
     if is_current || plan.inner.actions.iter().any(is_annotated) {
         return Flow::Next;

@@ -168,7 +168,7 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     let (rejected, others): (Vec<_>, Vec<_>) = writes
         .chain(unbinds.then(unbind))
         .partition(|write| observed.rejections.contains_key(&write.id()));
-    // What rejects a write may be a webhook whose Pods need the endpoint in order to start.
+    // A write may be rejected by a webhook whose Pods need the endpoint in order to start.
     plan.inner
         .actions
         .extend(others.into_iter().chain(open).chain(rejected));

@@ -39,7 +39,7 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         return Flow::Next;
     }
     if stop(context, plan, Role::Worker) && stop(context, plan, Role::ControlPlane) {
-        // It would crash until the guest is back.
+        // The CSI controller would crash until the guest is back.
         volumes::delete_controller(context, plan, "the guest is hibernated");
     }
     Flow::Stop

@@ -5,7 +5,7 @@ use guestcluster_api::spec::{GuestClusterSpec, WorkerPool};
 use guestcluster_capacity::Quantity;
 use serde_json::{Value, json};
 
-/// These affect only the inside of the guest, or are limited by the quota.
+/// Fields that affect only the inside of the guest, or are limited by the quota.
 const ALWAYS_ALLOWED: [&str; 5] = [
     "credentials.kubeconfigGeneration",
     "workers[].labels",

@@ -78,7 +78,8 @@ fn has_run(cluster: &GuestCluster, class: &AppliedClass) -> bool {
     spec.is_some_and(|spec| was_in_force(cluster, &spec))
 }
 
-/// After a take-back, even the saved spec has the edit. It stays held while the revert is rejected.
+/// Keeps the spec from before a restore's patch for as long as the class rejects the revert. After a
+/// take-back, no other saved spec lacks the patch.
 fn keep_held(cluster: &GuestCluster, mut next: AppliedClass) -> AppliedClass {
     if next.rejection.is_some() && next.before_restore.is_none() && !has_run(cluster, &next) {
         next.before_restore = cluster

@@ -138,7 +138,7 @@ fn volumes(observed: &Observed) -> Vec<(Kind, &String, &Meta)> {
         .iter()
         .chain(&csi.copies)
         .map(|(name, disk)| (Kind::DataVolume, name, &disk.meta));
-    // Those of backups outlive the guest.
+    // The snapshots of backups outlive the guest.
     let snapshots = snapshots::of_guest(csi);
     let snapshots = snapshots.map(|(name, snapshot)| (Kind::VolumeSnapshot, name, &snapshot.meta));
     let pvcs = csi

@@ -36,7 +36,7 @@ pub(super) fn select<'c, 'a>(
     }
     selection.add_evictions();
     if urgent.is_some() {
-        // They may need the room that it frees, and keep their share of the budget meanwhile.
+        // The other workers may need the urgent one's capacity, and keep their budget meanwhile.
         selection.selected.truncate(1);
     }
     let is_busy = !selection.selected.is_empty();

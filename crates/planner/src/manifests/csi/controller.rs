@@ -141,7 +141,7 @@ fn snapshot_containers(desired: &Desired) -> [Value; 2] {
         &settings.snapshot_controller_image,
     );
     let kubeconfig = format!("--kubeconfig={}", sidecar::kubeconfig_path());
-    // It exits if the CRDs do not appear in time.
+    // The snapshot controller exits if the CRDs do not appear in time.
     let args = [
         &kubeconfig,
         "--retry-interval-max=1m",

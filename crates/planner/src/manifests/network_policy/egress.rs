@@ -75,7 +75,7 @@ fn closed(infrastructure: &[Cidr]) -> impl Iterator<Item = Cidr> {
     metadata.chain(infrastructure.iter().copied())
 }
 
-/// Their APIs and load balancers. Their own policies decide which of these ports are open.
+/// Allows other guests' APIs and load balancers. Each guest's own policy decides which are open.
 fn other_guests() -> Value {
     let guests =
         json!({ "namespaceSelector": { "matchLabels": { labels::GUESTS_NAMESPACE: "true" } } });

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::Symptom;
 
 pub(super) const SIGNER: &str = "kubernetes.io/kube-apiserver-client-kubelet";
-/// Its private key was discarded.
+/// A CSR whose private key was discarded.
 const REQUEST: &[u8] = include_bytes!("request.csr");
 const CSRS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
 const NODES: &str = "/api/v1/nodes";

@@ -19,7 +19,7 @@ impl Restore<'_> {
     /// Returns to the old control plane if it worked and the first new machine has failed.
     pub(super) fn roll_back_after(&mut self, machine: &MachineView<'_>) -> Option<Flow> {
         let boot = machine.boot();
-        // It may have restarted long before the old machines stopped. A new one takes its place.
+        // The first machine may have restarted long before the old ones stopped, and is then replaced.
         if self.status.first_machine.as_ref() == Some(&machine.name) && boot.was_interrupted() {
             return None;
         }

@@ -91,7 +91,7 @@ impl Restore<'_> {
         }
     }
 
-    /// Their disks fill while the old machines shut down, but never ahead of the first machine's.
+    /// The other members' disks fill while the old machines shut down, but never ahead of the first machine's.
     pub(super) fn prepare_other_members(&mut self) {
         let (context, first) = (self.context, self.status.first_machine.as_ref());
         if first

@@ -97,7 +97,7 @@ impl Restore<'_> {
         }
         let mut wait = None;
         if let Some(error) = self.shortfall(&after, &replaced_machines) {
-            // That machine may hold what is missing.
+            // A machine that is not deleted yet may hold the missing resources.
             let Some(name) = first_machine::undeleted(context.unfiltered, self.status).pop() else {
                 return self.fail(&error);
             };

@@ -311,7 +311,7 @@ impl<'a> Restore<'a> {
         format!("-{}.", digest(uid, 8))
     }
 
-    /// It has no owner, like the driver's own volumes.
+    /// Renders a DataVolume without an owner, like the driver's own volumes.
     fn data_volume(&self, name: &str, purpose: &str, source_kind: &str, source: &str) -> Object {
         let (kind, identity) = (Kind::DataVolume, &self.context.desired.identity);
         let body = json!({

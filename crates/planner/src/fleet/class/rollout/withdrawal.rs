@@ -13,7 +13,7 @@ use crate::model::window::{Calendar, opening};
 
 /// Ends the revision's name, so that rolling the same one out again returns the access.
 pub(super) const SUFFIX: &str = "+withdrawn";
-/// These waits have no limit.
+/// The phases in which a rollout can wait without limit.
 const HELD: [RolloutPhase; 2] = [
     RolloutPhase::WaitingForWindow,
     RolloutPhase::WaitingForInfrastructure,
