@@ -942,6 +942,7 @@ spec:
       - args:
         - --log-level=info
         - --unhealthy-after=5m
+        - --guest-metrics-interval=5m
         - --capk-provider
         - --max-load-balancers=10
         - --max-load-balancer-ports=50
