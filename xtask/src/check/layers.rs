@@ -112,7 +112,10 @@ const LAYERS: &[Layer] = &[
             "planner",
         ],
     ),
-    with_io("planner-tests", &["api", "capacity", "planner"]),
+    with_io(
+        "planner-tests",
+        &["api", "bootstrap", "capacity", "placement", "planner"],
+    ),
     with_io("envtest", &["api", "capacity", "placement", "planner"]),
     with_io("preflight", &[]),
     with_io("infra", &["api", "external-apis", "preflight"]),

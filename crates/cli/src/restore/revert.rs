@@ -96,8 +96,10 @@ mod tests {
         json_patch::merge(&mut object, &patch(&cluster, Some(&edit)).unwrap());
         assert_eq!(object, original);
         assert_eq!(patch(&cluster, Some(&original)), None);
-        let mut specs = guestcluster_api::status::Specs::default();
-        specs.accepted = cluster.spec.clone();
+        let specs = guestcluster_api::status::Specs {
+            accepted: cluster.spec.clone(),
+            ..guestcluster_api::status::Specs::default()
+        };
         cluster.status.get_or_insert_default().specs = Some(specs.into());
         assert_eq!(patch(&cluster, Some(&original)), Some(original));
     }

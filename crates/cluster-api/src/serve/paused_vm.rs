@@ -35,7 +35,7 @@ pub(super) fn verdict(machine: &Machine) -> Option<Verdict> {
                 "a user paused the VM: resume it with `virtctl unpause vm {name} -n {namespace}`"
             ),
         ),
-        _ => Verdict::fails(
+        Pause::StorageError => Verdict::fails(
             "StorageError",
             Severity::Error,
             format!(

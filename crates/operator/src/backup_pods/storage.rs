@@ -28,8 +28,10 @@ pub(crate) async fn read_storage(
 ) -> Result<Storage, Error> {
     let name = &location.key_secret;
     let key = infra.read(namespace, name).await?;
-    let mut storage = Storage::default();
-    storage.changed = key.as_ref().and_then(last_edit);
+    let mut storage = Storage {
+        changed: key.as_ref().and_then(last_edit),
+        ..Storage::default()
+    };
     let mut result = check_secret(key, name, &[IDENTITY_KEY]);
     if let Some(s3) = &location.destination.s3 {
         let name = &s3.credentials_secret;

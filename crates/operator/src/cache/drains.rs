@@ -57,15 +57,18 @@ pub(crate) fn eviction(stores: &Stores, vmi: &VirtualMachineInstance) -> Option<
 }
 
 pub(crate) fn eviction_rules(stores: &Stores) -> EvictionRules {
-    let mut rules = EvictionRules::default();
-    rules.drain_taint = stores.kubevirt_setting("/migrations/nodeDrainTaintKey");
-    rules.updates_by_eviction = stores.kubevirts.all().iter().any(|kubevirt| {
-        let methods = kubevirt.spec.workload_update_strategy["workloadUpdateMethods"].as_array();
-        methods
-            .into_iter()
-            .flatten()
-            .any(|method| method == "Evict")
-    });
+    let mut rules = EvictionRules {
+        drain_taint: stores.kubevirt_setting("/migrations/nodeDrainTaintKey"),
+        updates_by_eviction: stores.kubevirts.all().iter().any(|kubevirt| {
+            let methods =
+                kubevirt.spec.workload_update_strategy["workloadUpdateMethods"].as_array();
+            methods
+                .into_iter()
+                .flatten()
+                .any(|method| method == "Evict")
+        }),
+        ..EvictionRules::default()
+    };
     let cordons = stores
         .maintenances
         .all()

@@ -64,17 +64,15 @@ fn policy(object: &impl Resource) -> Option<ReclaimPolicy> {
 
 fn snapshot(object: &VolumeSnapshot) -> Snapshot {
     let annotation = |key| object.annotations().get(key).map_or("", String::as_str);
-    let mut snapshot = Snapshot::default();
-    snapshot.meta = convert::meta(object);
-    snapshot
-        .volume
-        .push_str(object.claim_name().unwrap_or_default());
-    snapshot.ready = object.is_ready();
-    snapshot.error = object.error().map(|error| format!("{error:.600}"));
-    snapshot.backup = object.labels().get(labels::BACKUP_FILE).cloned();
-    snapshot.total = annotation(labels::BACKUP_VOLUMES)
-        .parse()
-        .unwrap_or_default();
-    snapshot.claim = serde_json::from_str(annotation(labels::CLAIM)).unwrap_or_default();
-    snapshot
+    Snapshot {
+        meta: convert::meta(object),
+        volume: object.claim_name().unwrap_or_default().to_owned(),
+        ready: object.is_ready(),
+        error: object.error().map(|error| format!("{error:.600}")),
+        backup: object.labels().get(labels::BACKUP_FILE).cloned(),
+        total: annotation(labels::BACKUP_VOLUMES)
+            .parse()
+            .unwrap_or_default(),
+        claim: serde_json::from_str(annotation(labels::CLAIM)).unwrap_or_default(),
+    }
 }

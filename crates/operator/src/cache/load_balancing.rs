@@ -90,9 +90,11 @@ pub fn detect(hosts: &[&HostNode], services: &[&LoadBalancer], limits: &Limits) 
     if limits.on_hosts.unwrap_or(has_service_lb) {
         classes.insert("", true);
     }
-    let mut site = LoadBalancing::default();
-    site.only_on_request =
-        !classes.contains_key("") && served().any(|service| service.class.is_empty());
+    let mut site = LoadBalancing {
+        only_on_request: !classes.contains_key("")
+            && served().any(|service| service.class.is_empty()),
+        ..LoadBalancing::default()
+    };
     if limits.on_hosts == Some(false) {
         return site;
     }

@@ -67,6 +67,6 @@ pub fn is_dormant(status: &GuestClusterStatus) -> bool {
     match Power::of(status) {
         Power::Off => true,
         Power::Starting => status.control_plane.ready == 0,
-        _ => false,
+        Power::On => false,
     }
 }

@@ -79,9 +79,8 @@ pub(crate) fn admit<'a>(desired: &Desired, observed: &'a Observed) -> Vec<Admiss
             let address = granted.or_else(|| refusal.as_ref().and(held_address(live?.1)));
             let mut manifest = manifest(desired, &name, service, address);
             let held = live.map_or(0, |(_, live)| port_count(live));
-            let applied = live.map_or("", |(_, live)| {
-                live.manifest_digest.as_deref().unwrap_or("")
-            });
+            let applied = live.and_then(|(_, live)| live.manifest_digest.as_deref());
+            let applied = applied.unwrap_or_default();
             let is_unchanged =
                 manifest.body["metadata"]["annotations"][RENDER] == applied.trim_end_matches(FIXED);
             // A mirror that keeps its address must stay in that address's pool.

@@ -31,7 +31,7 @@ pub(super) fn new(config: &Config) -> kube::Result<Transport> {
         return Ok(pooled(with_timeouts(direct, config)));
     };
     // The matcher only separates the URL from its credentials.
-    let matcher = Matcher::builder().all(url.to_string()).build();
+    let matcher = Matcher::builder().all(url.to_string()).build_lossy();
     let address = matcher.intercept(&config.cluster_url);
     let proxy = Proxy {
         address: address.ok_or_else(|| kube::Error::Service("invalid proxy URL".into()))?,

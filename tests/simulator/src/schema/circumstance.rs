@@ -153,10 +153,15 @@ impl Run {
         ) {
             self.restore(&mut world, circumstance);
         }
+        self.compare_with_fresh(&world, last);
+        (std::mem::take(&mut self.findings), world)
+    }
+
+    fn compare_with_fresh(&mut self, world: &World, last: &Value) {
         self.findings
             .faults
             .extend(world.violations().first().cloned());
-        if is_finished(&world) {
+        if is_finished(world) {
             let expected = self.fresh(last);
             self.findings
                 .faults
@@ -173,7 +178,6 @@ impl Run {
                 action.map(guestcluster_planner::model::action::Action::id)
             ));
         }
-        (std::mem::take(&mut self.findings), world)
     }
 
     fn hibernate(&mut self, world: &mut World, edit: &Edit) {

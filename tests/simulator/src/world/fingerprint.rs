@@ -135,7 +135,7 @@ impl World {
                 .filter(|_| !secret.scrubbed)
                 .map(|turn| match turn {
                     Turn::Since(time) => self.minutes_since(time, 31),
-                    _ => -1,
+                    Turn::Waiting => -1,
                 });
             (name, secret.scrubbed, token.is_some(), left, turn).hash(hasher);
             (

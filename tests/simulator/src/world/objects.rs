@@ -196,23 +196,9 @@ impl World {
         }
         let (name, body) = (object.name.clone(), &object.body);
         let meta = self.meta_of(&body["metadata"]);
-        let render = digest(body);
+        let manifest_digest = digest(body);
         match object.kind {
-            Kind::VirtualMachine => {
-                let vm = Vm {
-                    meta,
-                    template_hash: text(&body["metadata"]["labels"][labels::TEMPLATE_HASH]),
-                    run_strategy: text(&body["spec"]["runStrategy"]),
-                    ..Vm::default()
-                };
-                if body["spec"]["template"]["metadata"]["annotations"][labels::KEEPS_ADDRESS]
-                    .is_string()
-                {
-                    self.objects.keep_address.insert(name.clone());
-                }
-                self.note_devices(&name, body);
-                self.objects.vms.insert(name, vm);
-            }
+            Kind::VirtualMachine => self.create_vm(name, meta, body),
             Kind::DataVolume if name.contains("-pv-") => self.clone_volume(object, meta),
             Kind::DataVolume => self.create_disk(object, meta),
             Kind::Service => {
@@ -230,21 +216,21 @@ impl World {
             Kind::NetworkPolicy => {
                 let policy = NetworkPolicy {
                     meta,
-                    manifest_digest: render,
+                    manifest_digest,
                 };
                 self.objects.network_policies.insert(name, policy);
             }
             Kind::MigrationPolicy => {
                 let policy = MigrationPolicy {
                     meta,
-                    manifest_digest: render,
+                    manifest_digest,
                 };
                 self.objects.migration_policies.insert(name, policy);
             }
             Kind::ServiceAccount | Kind::Role | Kind::RoleBinding | Kind::Deployment => {
                 let live = CsiObject {
                     meta,
-                    manifest_digest: render,
+                    manifest_digest,
                 };
                 self.objects.csi.objects.insert(object.kind, live);
             }
@@ -256,6 +242,20 @@ impl World {
             | Kind::VolumeSnapshot
             | Kind::TlsRoute => {}
         }
+    }
+
+    fn create_vm(&mut self, name: String, meta: Meta, body: &Value) {
+        let vm = Vm {
+            meta,
+            template_hash: text(&body["metadata"]["labels"][labels::TEMPLATE_HASH]),
+            run_strategy: text(&body["spec"]["runStrategy"]),
+            ..Vm::default()
+        };
+        if body["spec"]["template"]["metadata"]["annotations"][labels::KEEPS_ADDRESS].is_string() {
+            self.objects.keep_address.insert(name.clone());
+        }
+        self.note_devices(&name, body);
+        self.objects.vms.insert(name, vm);
     }
 
     fn create_disk(&mut self, object: &Object, meta: Meta) {

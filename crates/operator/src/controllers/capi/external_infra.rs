@@ -169,7 +169,7 @@ impl Monitor {
     /// Runs until the Secret changes.
     async fn connect_and_watch(&self) -> Result<(), Error> {
         let credentials = self.read().await?;
-        let (client, namespace) = self.connect(&credentials).await?;
+        let (client, namespace) = self.connect(&credentials)?;
         let mut watches = Watches::new(&client, Some(&namespace), &self.queues);
         let infra_cluster = InfraCluster::external(&client, &namespace, &mut watches, &self.writer);
         let infra_cluster = Arc::new(infra_cluster);
@@ -230,7 +230,7 @@ impl Monitor {
         })
     }
 
-    async fn connect(&self, credentials: &Credentials) -> Result<(Client, String), Error> {
+    fn connect(&self, credentials: &Credentials) -> Result<(Client, String), Error> {
         let config = kubeconfig::config(&credentials.kubeconfig);
         let mut config = config.map_err(|reason| self.connection_error(&reason))?;
         config.connect_timeout = Some(CONNECT_TIMEOUT);

@@ -26,12 +26,12 @@ fn convert_route(live: &TlsRoute) -> Route {
     let refusal = conditions()
         .filter(|c| c.reason != "EndpointsNotFound")
         .find(|c| c.status == "False" && ["Accepted", "ResolvedRefs"].contains(&&*c.type_));
-    let mut route = Route::default();
-    route.meta = convert::meta(live);
-    route.manifest_digest = live.annotations().get(RENDER).cloned();
-    route.is_accepted = conditions().any(|c| c.type_ == "Accepted" && c.status == "True");
-    route.refusal = refusal.map(|c| format!("{} {}", c.reason, c.message).trim().to_owned());
-    route
+    Route {
+        meta: convert::meta(live),
+        manifest_digest: live.annotations().get(RENDER).cloned(),
+        is_accepted: conditions().any(|c| c.type_ == "Accepted" && c.status == "True"),
+        refusal: refusal.map(|c| format!("{} {}", c.reason, c.message).trim().to_owned()),
+    }
 }
 
 #[cfg(test)]

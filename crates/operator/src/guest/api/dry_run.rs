@@ -39,14 +39,14 @@ pub(crate) async fn first_refusal(client: Client, symptoms: Vec<Symptom>) -> Opt
         let writes = writes::behind(symptom).into_iter();
         writes.map(async |write| {
             let answer = attempt(&client, &write).await?;
-            let mut refusal = Refusal::default();
-            refusal.message = format!(
-                "The guest does not let {}: {}",
-                write.purpose,
-                quote(&format!("{answer:.MAX_MESSAGE_CHARS$}"))
-            );
-            refusal.blocks_joins = matches!(symptom, Symptom::NoNode(_) | Symptom::NotReady(_));
-            Some(refusal)
+            Some(Refusal {
+                message: format!(
+                    "The guest does not let {}: {}",
+                    write.purpose,
+                    quote(&format!("{answer:.MAX_MESSAGE_CHARS$}"))
+                ),
+                blocks_joins: matches!(symptom, Symptom::NoNode(_) | Symptom::NotReady(_)),
+            })
         })
     });
     // Side by side, because each may hang for half a minute.

@@ -90,9 +90,11 @@ fn pod_counts(set: DaemonSet) -> Option<PodCounts> {
         .status
         .filter(|_| strategy.as_deref() != Some("OnDelete"))?;
     let count = |number: Option<i32>| u32::try_from(number.unwrap_or_default()).unwrap_or_default();
-    let mut pods = PodCounts::default();
-    pods.desired = count(Some(status.desired_number_scheduled));
-    pods.available = count(status.number_available);
+    let mut pods = PodCounts {
+        desired: count(Some(status.desired_number_scheduled)),
+        available: count(status.number_available),
+        ..PodCounts::default()
+    };
     // Right after an edit, status still describes the old template.
     if status.observed_generation >= set.metadata.generation {
         pods.updated = count(status.updated_number_scheduled);

@@ -102,12 +102,12 @@ async fn volume_handles(
 
 fn attachment(object: &VolumeAttachment) -> Option<Attachment> {
     let spec = Some(&object.spec).filter(|spec| spec.attacher == DRIVER)?;
-    let mut attachment = Attachment::default();
-    attachment.name = object.name_any();
-    attachment.resource_version = object.resource_version()?;
-    attachment.node.clone_from(&spec.node_name);
-    attachment.volume = spec.source.persistent_volume_name.clone()?;
-    attachment.attached = object.metadata.deletion_timestamp.is_none()
-        && object.status.as_ref().is_some_and(|status| status.attached);
-    Some(attachment)
+    Some(Attachment {
+        name: object.name_any(),
+        resource_version: object.resource_version()?,
+        node: spec.node_name.clone(),
+        volume: spec.source.persistent_volume_name.clone()?,
+        attached: object.metadata.deletion_timestamp.is_none()
+            && object.status.as_ref().is_some_and(|status| status.attached),
+    })
 }
