@@ -81,6 +81,7 @@ fn kubernetes_objects_survive_packing() {
         "spec": {
             "type": "LoadBalancer", "selector": { "a": "b" }, "clusterIP": "10.0.0.1",
             "ports": [{ "port": 1, "nodePort": 2, "protocol": "TCP", "targetPort": 3 }],
+            "loadBalancerSourceRanges": ["192.0.2.0/24"],
         },
         "status": { "loadBalancer": { "ingress": [{ "ip": "10.0.0.2", "hostname": "a" }] } },
     }));
