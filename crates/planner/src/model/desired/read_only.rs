@@ -12,13 +12,13 @@ use crate::model::revision::put_in_force;
 /// It can be read like a GuestCluster, but neither edited nor serialized. Only what is stored can:
 ///
 /// ```
-/// fn body(guest: &guestcluster_planner::desired::InForce) -> serde_json::Value {
+/// fn body(guest: &guestcluster_planner::model::desired::InForce) -> serde_json::Value {
 ///     serde_json::json!(guest.to_stored())
 /// }
 /// ```
 ///
 /// ```compile_fail,E0277
-/// fn body(guest: &guestcluster_planner::desired::InForce) -> serde_json::Value {
+/// fn body(guest: &guestcluster_planner::model::desired::InForce) -> serde_json::Value {
 ///     serde_json::json!(guest)
 /// }
 /// ```
