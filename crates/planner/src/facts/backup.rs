@@ -18,7 +18,7 @@ pub(crate) fn before_upgrade(
     observed: &Observed,
     from: &str,
 ) -> Option<Blocker> {
-    let is_backed_up = observed.backups.iter().any(|state| state.covers_spec);
+    let is_backed_up = observed.backups.iter().any(|state| state.serves_upgrade);
     let message = format!(
         "The upgrade from {from} is waiting for a backup: see the BackupHealthy condition, or \
          set spec.backup.beforeUpgrade to false"

@@ -13,7 +13,7 @@ pub struct BackupState {
     /// Its message.
     pub message: String,
     /// A backup has completed since the spec last changed.
-    pub covers_spec: bool,
+    pub serves_upgrade: bool,
     /// A snapshot may be streaming.
     pub running: bool,
 }

@@ -16,6 +16,7 @@ use guestcluster_planner::model::backup::BackupState;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
+use rstest::rstest;
 use serde_json::{Value, from_value, json};
 
 use super::{MAX_TICKS, cluster, settled};
@@ -373,6 +374,23 @@ fn retention_spares_an_earlier_destination() {
     assert_eq!(site.completed(), ["00:00", "01:00", "03:00", "04:00"]);
 }
 
+#[rstest]
+#[case::scheduled(false, 30)]
+#[case::manual_but_old(true, 7 * 60)]
+fn upgrade_that_has_waited_takes_its_own_backup(#[case] is_manual: bool, #[case] minutes: u32) {
+    let mut site = Site::new();
+    site.policy().suspend = is_manual;
+    if is_manual {
+        site.request();
+    }
+    site.run(minutes);
+    assert!(site.completed().len() == 1 && !site.state().serves_upgrade);
+    let awaits = json!([{ "reason": "AwaitingBackup", "observedGeneration": 1, "lastTransitionTime": Time(site.now) }]);
+    site.guest.status.as_mut().unwrap().conditions = from_value(awaits).unwrap();
+    site.run(5);
+    assert!(site.completed().len() == 2 && site.state().serves_upgrade);
+}
+
 #[test]
 fn each_class_upgrade_gets_its_own_backup() {
     let mut site = Site::new();
@@ -384,9 +402,9 @@ fn each_class_upgrade_gets_its_own_backup() {
             "conditions": [{ "reason": "AwaitingBackup", "observedGeneration": 1, "lastTransitionTime": now }],
         });
         site.guest.status = from_value(status).unwrap();
-        assert!(!site.state().covers_spec);
+        assert!(!site.state().serves_upgrade);
         site.run(5);
-        assert!(site.state().covers_spec);
+        assert!(site.state().serves_upgrade);
     }
 }
 

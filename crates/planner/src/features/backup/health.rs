@@ -41,16 +41,16 @@ pub fn state(
         ),
         Err(problem) => problem,
     };
-    let covers_spec = history
+    let serves_upgrade = history
         .completed()
-        .any(|entry| entry.follows_spec_of(cluster));
+        .any(|entry| entry.serves_upgrade(cluster, now));
     let running = history
         .entries()
         .any(|entry| entry.status.phase == BackupPhase::Running);
     Some(BackupState {
         reason,
         message,
-        covers_spec,
+        serves_upgrade,
         running,
     })
 }

@@ -7,11 +7,13 @@ use guestcluster_api::backup::{
 };
 use guestcluster_api::labels;
 use guestcluster_api::spec::GuestCluster;
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 
 use super::{MANUAL, SCHEDULE};
 use crate::model::desired::Identity;
+
+const MAX_AGE_AT_UPGRADE: SignedDuration = SignedDuration::from_hours(6);
 
 /// How many of the operator's failed backups stay for diagnosis.
 const KEEP_FAILED: usize = 3;
@@ -59,7 +61,7 @@ impl Entry<'_> {
 
     /// Returns whether the backup started after the last edit. Generations restart when a guest is
     /// taken back or restored, and do not change with a class revision.
-    pub(super) fn follows_spec_of(&self, cluster: &GuestCluster) -> bool {
+    fn follows_spec_of(&self, cluster: &GuestCluster) -> bool {
         let since = cluster
             .class()
             .and_then(|class| class.effective_since.as_ref());
@@ -68,6 +70,15 @@ impl Entry<'_> {
             && cluster
                 .creation_timestamp()
                 .is_none_or(|created| created.0 <= self.started)
+    }
+
+    /// Returns whether an upgrade may rely on the backup. Retention may soon delete a scheduled one,
+    /// and an upgrade can wait for days after an earlier one.
+    pub(super) fn serves_upgrade(&self, cluster: &GuestCluster, now: Timestamp) -> bool {
+        let ended = self.status.completion_time.as_ref();
+        self.follows_spec_of(cluster)
+            && self.trigger() != Some(SCHEDULE)
+            && ended.is_none_or(|ended| now.duration_since(ended.0) < MAX_AGE_AT_UPGRADE)
     }
 
     /// Returns whether it has snapshots, and all are ready.

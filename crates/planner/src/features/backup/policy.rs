@@ -117,7 +117,7 @@ fn upgrade_backup<'a>(
     })?;
     let attempts = history
         .entries()
-        .filter(|entry| entry.follows_spec_of(cluster))
+        .filter(|entry| entry.serves_upgrade(cluster, now))
         .filter(|entry| entry.is_usable() || entry.trigger().is_some());
     // Class revisions can upgrade a guest several times within one generation.
     let since = cluster
