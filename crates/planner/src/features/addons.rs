@@ -129,6 +129,7 @@ fn request(context: &Context<'_>) -> Option<Request> {
         .filter(|addon| addon.after_upgrade && is_upgrading(context));
     Some(Request {
         held: held.map(|addon| addon.name.clone()).collect(),
+        is_upgrade_waiting: desired.awaited_version().is_some(),
         addons,
         variables,
         epoch: epoch(context),

@@ -21,6 +21,8 @@ pub struct Request {
     pub epoch: String,
     /// Names of the add-ons that wait for the upgrade of the control plane.
     pub held: Vec<String>,
+    /// That upgrade has not begun, so the held add-ons are as they should be.
+    pub is_upgrade_waiting: bool,
     /// Kind, namespace and name of the objects of the operator's flannel.
     pub flannel: Vec<[String; 3]>,
 }

@@ -54,8 +54,8 @@ fn map(name: &str) -> String {
     format!("---\n{{apiVersion: v1, kind: ConfigMap, metadata: {{name: {name}}}}}\n")
 }
 
-/// A client, and the guest's epoch.
-struct Fixture(kube::Client, &'static str);
+/// A client, the guest's epoch, and the add-ons that wait for an upgrade.
+struct Fixture(kube::Client, &'static str, &'static [&'static str]);
 
 impl Fixture {
     /// Writes as a user.
@@ -107,7 +107,7 @@ impl Fixture {
         let request = Request {
             addons: addons.iter().copied().cloned().collect(),
             epoch: self.1.to_owned(),
-            held: vec!["held".to_owned()],
+            held: self.2.iter().map(|name| (*name).to_owned()).collect(),
             flannel: vec![["ConfigMap", "default", "flannel"].map(str::to_owned)],
             ..Request::default()
         };
@@ -182,7 +182,7 @@ fn reports_only_a_lasting_error_and_only_once() {
 #[ignore = "needs tools"]
 async fn syncs_addons() {
     let server = Server::start(&tools(), &std::env::temp_dir()).await;
-    let guest = Fixture(server.admin(), "");
+    let guest = Fixture(server.admin(), "", &["held"]);
     applies_reverts_drift_and_prunes(&guest).await;
     unusable_source_prunes_nothing(&guest).await;
     keeps_foreign_and_protected_objects(&guest).await;
@@ -190,6 +190,7 @@ async fn syncs_addons() {
     rejected_object_holds_up_no_other(&guest).await;
     recreates_built_in_storage_class(&guest).await;
     held_addon_is_neither_applied_nor_pruned(&guest).await;
+    held_addon_holds_up_no_other(&guest).await;
     flannel_is_left_to_the_operator(&guest).await;
     restored_inventory_prunes_nothing(&guest).await;
 }
@@ -212,6 +213,18 @@ async fn held_addon_is_neither_applied_nor_pruned(guest: &Fixture) {
     assert!(guest.has("v1").await && !guest.has("v2").await);
 }
 
+async fn held_addon_holds_up_no_other(guest: &Fixture) {
+    let mut held = guest.addon("held", &map("v1")).await;
+    let other = guest.addon("other", &(map("gone") + &map("moved"))).await;
+    Fixture(guest.0.clone(), "", &[])
+        .sync(&[&held, &other], "")
+        .await;
+    held = guest.addon("held", &(map("v2") + &map("moved"))).await;
+    guest.sync(&[&held], "waiting for the upgrade").await;
+    assert!(guest.has("v1").await && guest.has("moved").await);
+    assert!(!guest.has("v2").await && !guest.has("gone").await);
+}
+
 /// The inventory is as a backup has it. What was removed since may have been released.
 async fn restored_inventory_prunes_nothing(guest: &Fixture) {
     let (db, web) = (
@@ -219,7 +232,7 @@ async fn restored_inventory_prunes_nothing(guest: &Fixture) {
         guest.addon("web", &(map("web") + &map("old"))).await,
     );
     guest.sync(&[&db, &web], "").await;
-    let restored = Fixture(guest.0.clone(), "1");
+    let restored = Fixture(guest.0.clone(), "1", &["held"]);
     let web = Addon {
         prune: Some(true),
         ..guest.addon("web", &map("web")).await

@@ -2,7 +2,7 @@
 //!
 //! # Guarantees
 //! - An object is in the inventory before it is created, so that an interrupted sync leaks nothing.
-//! - Nothing is pruned while any source is missing, invalid or held: the object may have moved there.
+//! - Nothing is pruned while any source is missing or invalid: the object may have moved there.
 //! - Nothing is pruned on the word of an entry from before a restore.
 //! - Nothing is pruned that owns data, directly or through other objects.
 //! - A sync without changes or drift only reads.
@@ -36,6 +36,7 @@ pub async fn sync<C: GuestObjects>(
     Request {
         epoch,
         held,
+        is_upgrade_waiting,
         flannel,
         ..
     }: &Request,
@@ -56,10 +57,9 @@ pub async fn sync<C: GuestObjects>(
     for (addon, manifests) in addons {
         run.status(&addon.name).revision = addon.revision();
         match manifests {
-            Ok(_) if held.contains(&addon.name) => run.wait(
-                &addon.name,
-                Some("waiting for the upgrade of the control plane".to_owned()),
-            ),
+            Ok(manifests) if held.contains(&addon.name) => {
+                run.hold(addon, manifests, *is_upgrade_waiting);
+            }
             Ok(manifests) => changes.extend(run.compare_all(addon, manifests).await),
             Err(reason) => run.fail(&addon.name, reason),
         }
@@ -79,9 +79,15 @@ pub async fn sync<C: GuestObjects>(
             );
         }
     }
-    let unusable = addons
-        .iter()
-        .find(|(addon, manifests)| manifests.is_err() || held.contains(&addon.name));
+    // A held add-on that is not installed yet may be the successor of one that was removed.
+    let is_new = |addon: &Addon| {
+        run.inventory
+            .values()
+            .all(|entry| entry.addon != addon.name)
+    };
+    let unusable = addons.iter().find(|(addon, manifests)| {
+        manifests.is_err() || (held.contains(&addon.name) && is_new(addon))
+    });
     run.prune(unusable.map(|(addon, _)| *addon)).await;
     run.save().await;
     // The report stays in memory, and the guest can fill the inventory with names.
@@ -251,6 +257,19 @@ impl<C: GuestObjects> Run<'_, C> {
             self.fail(&addon, &C::explain(&error));
         }
         false
+    }
+
+    /// Keeps the add-on's objects, and those that move into it from another add-on.
+    fn hold(&mut self, addon: &Addon, manifests: &[Manifest], is_upgrade_waiting: bool) {
+        self.incomplete.insert(addon.name.clone());
+        for manifest in manifests {
+            self.mark_unresolved(addon, &manifest.id);
+        }
+        let status = self.status(&addon.name);
+        "waiting for the upgrade of the control plane".clone_into(&mut status.message);
+        if !is_upgrade_waiting {
+            status.phase = AddonPhase::Progressing;
+        }
     }
 
     fn mark_unresolved(&mut self, addon: &Addon, id: &ObjectId) {

@@ -61,7 +61,7 @@ impl Fixture {
 #[ignore = "needs tools"]
 async fn pruning_keeps_the_owners_of_data() {
     let server = Server::start(&tools(), &std::env::temp_dir()).await;
-    let guest = Fixture(server.admin(), "");
+    let guest = Fixture(server.admin(), "", &["held"]);
     keeps_a_stateful_set_and_what_it_needs(&guest).await;
     follows_chains_across_pages(&guest).await;
     keeps_the_owner_of_a_namespace(&guest).await;
@@ -70,7 +70,7 @@ async fn pruning_keeps_the_owners_of_data() {
     let mut config = guestcluster_runtime::kubeconfig::config(&text).unwrap();
     // As in the operator, a 503 is not retried.
     config.default_retry = false;
-    let guest = Fixture(config.try_into().unwrap(), "");
+    let guest = Fixture(config.try_into().unwrap(), "", &["held"]);
     unreadable_owner_holds_only_its_namespace(&guest).await;
 }
 
