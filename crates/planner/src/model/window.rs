@@ -63,20 +63,6 @@ impl<'a> Calendar<'a> {
         .map_err(|error| format!("spec.maintenance.windows: {error}"))
     }
 
-    /// Returns whether it is never open together with a fleet rollout's windows.
-    pub(crate) fn misses(self, others: &[Window], mut from: Timestamp) -> bool {
-        // Each round passes an opening of both, so this covers a year of weekly windows.
-        (0..64).all(|_| {
-            let own = self.opening(from).ok();
-            let next = own.and_then(|own| {
-                opening(others, &TimeZone::UTC, own)
-                    .ok()
-                    .filter(|next| *next > own)
-            });
-            next.map(|next| from = next).is_some()
-        })
-    }
-
     /// Returns what is wrong with the windows or their zone. They then count as closed.
     pub(crate) fn error(self) -> Option<String> {
         self.opening(Timestamp::UNIX_EPOCH).err()

@@ -236,10 +236,6 @@ fn passes_over_hibernated_guests() {
 #[test]
 fn own_window_is_neither_failure_nor_blocker() {
     let mut fleet = Fleet::new(&json!({ "canary": { "soakSeconds": 0 } }));
-    let close = |fleet: &mut Fleet, index: usize| {
-        fleet.set(&[index], &["Ready"]);
-        fleet.guests[index].status.as_mut().unwrap().conditions[1].reason = "AwaitingWindow".into();
-    };
     fleet.guests[0].spec.maintenance.frozen_until =
         from_value(json!("2035-01-02T00:00:00Z")).unwrap();
     fleet.after(0, Updating, "12111");
@@ -272,20 +268,28 @@ fn own_window_is_neither_failure_nor_blocker() {
     fleet.after(1, WaitingForWindow, "22222");
 }
 
-#[rstest]
-#[case("0 2 * * SAT", Blocked)]
-#[case("0 2 13 * *", WaitingForWindow)]
-fn windows_must_overlap(#[case] own: &str, #[case] phase: RolloutPhase) {
-    let windows = |schedule| json!([{ "schedule": schedule, "durationMinutes": 240 }]);
-    let mut fleet = Fleet::new(&json!({ "windows": windows("0 1 * * MON") }));
-    for guest in &mut fleet.guests {
-        guest.spec.maintenance.windows = from_value(windows(own)).unwrap();
+/// A revision may lift the freeze itself, and its live half needs no window.
+#[test]
+fn frozen_guests_get_the_revision_a_wave_at_a_time() {
+    let mut fleet = Fleet::new(&json!({ "canary": { "soakSeconds": 0 } }));
+    for (guest, day) in fleet.guests.iter_mut().zip([9, 8, 7, 6, 5]) {
+        let until = json!(format!("2035-01-0{day}T00:00:00Z"));
+        guest.spec.maintenance.frozen_until = from_value(until).unwrap();
     }
-    // Before, in and after the rollout's window.
-    for minutes in [0, 90, 600] {
-        let message = fleet.after(minutes, phase, "11111");
-        assert_eq!(message.contains("never overlap"), phase == Blocked);
-    }
+    fleet.after(0, Updating, "11112");
+    fleet.set(&[4], HEALTHY);
+    fleet.after(0, Updating, "11222");
+    close(&mut fleet, 2);
+    close(&mut fleet, 3);
+    fleet.after(120, WaitingForWindow, "11222");
+    fleet.set(&[3], HEALTHY);
+    fleet.after(0, Soaking, "11222");
+    fleet.after(1, Updating, "12222");
+}
+
+fn close(fleet: &mut Fleet, index: usize) {
+    fleet.set(&[index], &["Ready"]);
+    fleet.guests[index].status.as_mut().unwrap().conditions[1].reason = "AwaitingWindow".into();
 }
 
 fn hibernate(guest: &mut GuestCluster) {

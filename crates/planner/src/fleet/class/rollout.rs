@@ -20,9 +20,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::status::has_revision;
+use crate::facts::count;
 use crate::fleet::upkeep::image_time;
 use crate::model::condition::new_condition;
 use crate::model::time::after;
+use crate::model::window::Calendar;
 use progress::{Member, members};
 
 pub use gates::InfraVersions;
@@ -200,7 +202,7 @@ fn advance(input: &Input<'_>, members: &mut [Member<'_>]) -> Outcome {
         );
     }
     if let Some(outcome) = closed {
-        return never_starts(input, members, last_wave.is_none()).unwrap_or(outcome);
+        return outcome;
     }
     if last_wave.is_none()
         && let Some(outcome) = start_canaries(input, members)
@@ -224,21 +226,6 @@ fn advance(input: &Input<'_>, members: &mut [Member<'_>]) -> Outcome {
                 )
             })
     })
-}
-
-/// The rollout's next window is an empty promise if no guest of the next stage shares one.
-fn never_starts(
-    input: &Input<'_>,
-    members: &mut [Member<'_>],
-    needs_canary: bool,
-) -> Option<Outcome> {
-    let canaries = &input.rollout.spec.canary_selector;
-    let is_next =
-        |m: &&mut Member<'_>| m.is_waiting() && (!needs_canary || canaries.matches(m.guest));
-    let mut next = members.iter_mut().filter(is_next).peekable();
-    next.peek()?;
-    next.all(|member| member.never_starts(input))
-        .then(|| blocked("No guest can be updated", members))
 }
 
 /// Returns `None` if an earlier rollout has already updated the canaries.
@@ -266,17 +253,30 @@ fn start(
     mut size: u32,
     filter: impl Fn(&Member<'_>) -> bool,
 ) {
+    let suspended = members
+        .iter()
+        .filter(|member| member.is_suspended())
+        .count();
+    // Guests that wait for their windows with the revision may all start together, whatever halts.
+    let mut ahead = size.saturating_sub(count(suspended));
     // The oldest image first, in case the next refresh begins before every guest has had its turn.
     let mut members: Vec<_> = members.iter_mut().collect();
-    members.sort_by_key(|member| image_time(member.guest).filter(|_| member.is_behind));
+    members.sort_by_cached_key(|member| {
+        let calendar = Calendar::of(member.guest);
+        let opening = calendar
+            .wait(input.now)
+            .map(|_| calendar.opening(input.now));
+        (
+            opening,
+            image_time(member.guest).filter(|_| member.is_behind),
+        )
+    });
     for member in members {
-        if size > 0 && member.is_waiting() && filter(member) {
-            member.check_start(input);
-            if member.entry.message.is_none() {
-                member.enter(GuestState::Updating, input.now);
-                member.entry.wave = Some(wave);
-                size -= 1;
-            }
+        if size > 0 && member.is_waiting() && filter(member) && member.may_start(input, &mut ahead)
+        {
+            member.enter(GuestState::Updating, input.now);
+            member.entry.wave = Some(wave);
+            size -= 1;
         }
     }
 }

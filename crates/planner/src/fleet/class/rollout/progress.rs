@@ -11,7 +11,6 @@ use guestcluster_api::spec::GuestCluster;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::withdrawal::SUFFIX;
 use super::{Input, refresh, selected};
 use crate::fleet::class::status::has_revision;
 use crate::fleet::upkeep::{awaits_window, image_time};
@@ -153,33 +152,24 @@ impl Member<'_> {
         }
     }
 
-    /// Sets the message to why the update cannot start. Guests that were released ahead of their
-    /// windows would start together, beyond the reach of a halt.
-    pub fn check_start(&mut self, input: &Input<'_>) {
-        self.entry.message = self.blocker(input);
-        let only_regains_access = has_revision(
-            self.guest,
-            &format!("{}{SUFFIX}", input.rollout.spec.revision),
-        );
-        if self.entry.message.is_none()
-            && self.entry.state == GuestState::Pending
-            && !only_regains_access
-        {
-            self.entry.message = Calendar::of(self.guest).wait(input.now);
-            self.awaits_window = self.entry.message.is_some() && !self.never_starts(input);
-        }
+    /// Returns whether the guest has the revision, and its machines wait for its window.
+    pub fn is_suspended(&self) -> bool {
+        self.awaits_window && self.entry.state == GuestState::Updating
     }
 
-    /// Returns whether the rollout's windows and the guest's do not overlap, and sets the message if so.
-    pub fn never_starts(&mut self, input: &Input<'_>) -> bool {
-        let never = self.entry.state == GuestState::Pending
-            && Calendar::of(self.guest).misses(&input.rollout.spec.windows, input.now);
-        if never {
-            self.entry.message = Some(
-                "its maintenance windows never overlap spec.windows: change either".to_owned(),
-            );
+    /// Sets the message if the update cannot start. A closed window takes one of the places `ahead`.
+    pub fn may_start(&mut self, input: &Input<'_>, ahead: &mut u32) -> bool {
+        self.entry.message = self.blocker(input);
+        if self.entry.message.is_none()
+            && self.entry.state == GuestState::Pending
+            && let Some(wait) = Calendar::of(self.guest).wait(input.now)
+        {
+            match ahead.checked_sub(1) {
+                Some(left) => *ahead = left,
+                None => (self.entry.message, self.awaits_window) = (Some(wait), true),
+            }
         }
-        never
+        self.entry.message.is_none()
     }
 
     fn blocker(&self, input: &Input<'_>) -> Option<String> {

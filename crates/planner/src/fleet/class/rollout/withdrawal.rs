@@ -1,24 +1,21 @@
-//! Withdraws the access that a revision removes, while a window or the infrastructure holds up the rest of it.
+//! Withdraws the access that a revision removes, ahead of the guest's turn.
 
 use guestcluster_api::class::{AppliedClass, GuestClusterClass};
 use guestcluster_api::rollout::{GuestClusterRollout, RolloutPhase};
-use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
-use jiff1::tz::TimeZone;
+use guestcluster_api::spec::{GuestCluster, GuestClusterSpec, IsolationRule};
 use k8s_openapi::jiff::Timestamp;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::refresh::with_refresh;
 use crate::model::access::{has_provider, is_provider_flag, sets_provider};
-use crate::model::window::{Calendar, opening};
 
 /// Ends the revision's name, so that rolling the same one out again returns the access.
-pub(super) const SUFFIX: &str = "+withdrawn";
-/// The phases in which a rollout can wait without limit.
-const HELD: [RolloutPhase; 2] = [
-    RolloutPhase::WaitingForWindow,
-    RolloutPhase::WaitingForInfrastructure,
-];
+const SUFFIX: &str = "+withdrawn";
 const GROUPS: &str = "/security/groupBindings";
+const RANGES: &str = "/controlPlane/endpoint/sourceRanges";
+const RULES: &str = "/network/isolation/allowFrom";
 
 /// Adds to the guest's `next` `status.class` what rollouts give it apart from a revision.
 pub fn with_rollouts<'a>(
@@ -38,9 +35,6 @@ pub fn with_rollouts<'a>(
                     && !spec.paused
                     && status.iter().all(|own| own.phase != RolloutPhase::Halted)
                     && spec.selector.matches(guest)
-                    && (status.iter().any(|own| HELD.contains(&own.phase))
-                        || opening(&spec.windows, &TimeZone::UTC, now) != Ok(now)
-                        || Calendar::of(guest).wait(now).is_some())
             })
     });
     class
@@ -85,6 +79,14 @@ fn withdraw(applied: &AppliedClass, own: &GuestClusterSpec, new: &Value) -> Opti
             bound.retain(|group| allowed.contains(group));
         }
     }
+    let mut both = [&mut definition["template"], &mut spec];
+    // No source range at all would admit everyone.
+    if !list::<String>(new, RANGES).is_empty() && own.control_plane.endpoint.source_ranges.is_none()
+    {
+        shrink::<String>(&mut both, new, RANGES, &[]);
+    }
+    let own_rules = list(&json!(own), RULES);
+    shrink::<IsolationRule>(&mut both, new, RULES, &own_rules);
     let spec: GuestClusterSpec = serde_json::from_value(spec)
         .ok()
         .filter(|spec| applied.spec().as_ref() != Some(spec))?;
@@ -99,4 +101,30 @@ fn withdraw(applied: &AppliedClass, own: &GuestClusterSpec, new: &Value) -> Opti
         effective_spec: Some(json!(spec).to_string()),
         ..applied.clone()
     })
+}
+
+fn list<T: DeserializeOwned>(object: &Value, pointer: &str) -> Vec<T> {
+    let value = object.pointer(pointer).cloned().unwrap_or_default();
+    serde_json::from_value(value).unwrap_or_default()
+}
+
+/// Removes from a template and its spec the entries that the `new` template only drops, except the
+/// tenant's `own`. An entry that is replaced stays, because its successor may admit the same clients.
+fn shrink<T: DeserializeOwned + Serialize + PartialEq>(
+    both: &mut [&mut Value; 2],
+    new: &Value,
+    pointer: &str,
+    own: &[T],
+) {
+    let (old, new) = (list::<T>(both[0], pointer), list::<T>(new, pointer));
+    if new.len() >= old.len() || new.iter().any(|entry| !old.contains(entry)) {
+        return;
+    }
+    for (object, spared) in both.iter_mut().zip([&[], own]) {
+        let mut kept = list::<T>(object, pointer);
+        kept.retain(|entry| new.contains(entry) || spared.contains(entry) || !old.contains(entry));
+        if let Some(value) = object.pointer_mut(pointer) {
+            *value = json!(kept);
+        }
+    }
 }
