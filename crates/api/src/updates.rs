@@ -202,17 +202,6 @@ const ROLLOUT: &[&str] = &[
     "workers[].size",
 ];
 
-/// Fields that apply at once, except while an edit at or below the second path waits.
-pub const WAITS_WITH: &[(&str, &str)] = &[
-    // `hardened` includes it.
-    ("controlPlane.encryptionAtRest", "security.hardened"),
-    // A Lab control plane has no anti-affinity.
-    ("controlPlane.replicas", "profile"),
-    // Credentials belong to their source.
-    ("image", "image"),
-    ("workers[].image", "workers[].image"),
-];
-
 /// An immutable field that is left out of a guest's record unless it is set.
 pub const ISSUER: &str = "security.serviceAccountIssuer";
 

@@ -251,7 +251,7 @@ fn ends_deleted(mut world: World) -> Result<World, TestCaseError> {
 }
 
 /// Seeds are not persisted: turn a failure into a test in `regressions.rs`.
-fn config() -> ProptestConfig {
+pub(crate) fn config() -> ProptestConfig {
     let defaults = ProptestConfig::default();
     // Deterministic unless PROPTEST_RNG_SEED is set.
     let rng_seed = match defaults.rng_seed {

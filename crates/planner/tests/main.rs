@@ -3,6 +3,7 @@
 mod adopted;
 mod compat;
 mod desired;
+mod edit_histories;
 mod invariants;
 mod lasting_faults;
 mod maintenance;

@@ -19,12 +19,12 @@ pub struct Revision {
     /// When an edit that replaces machines was last promoted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Time>,
+    /// Digest of the machine templates before that edit. An edit that returns to them does not wait.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous: Option<String>,
     /// The fields whose edits wait. The `UpToDate` condition says for what.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waiting: Vec<String>,
-    /// The pools whose next machine gets those edits, because its replacement was requested.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub replacing: Vec<String>,
     /// The machines' own revision is not stored, so an edit has taken its place early.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lost: bool,
@@ -37,7 +37,7 @@ pub struct Specs {
     pub accepted: GuestClusterSpec,
     /// The same without the edit of a restore that has not completed.
     pub candidate: GuestClusterSpec,
-    /// The stored revision with the edits that apply at once.
+    /// The stored revision's machines, with the candidate's live half.
     pub running: Arc<GuestClusterSpec>,
     /// The fields in which the last two differ.
     pub waiting: Vec<String>,

@@ -24,7 +24,7 @@ use crate::lifecycle::scale::plan_sizes;
 use crate::model::desired::{Desired, Pool};
 use crate::model::disruption::DisruptionReason;
 use crate::model::observed::{Infra, Observed};
-use crate::model::revision::hold;
+use crate::model::revision::halves::must_wait;
 pub use impact::UsableWorkers;
 pub use losses::{Loss, losses};
 use state::State;
@@ -338,10 +338,8 @@ fn notes(change: &Change<'_>, context: &Context<'_>) -> Vec<String> {
 
 fn window_note(change: &Change<'_>, context: &Context<'_>) -> Option<String> {
     let (spec, calendar) = (&context.desired.source.spec, context.desired.calendar());
-    let held = change
-        .current
-        .and_then(|own| hold(spec, &own.source.spec, change.status));
-    let waits = !context.outdated.is_empty() || held.is_some_and(|(_, fields)| !fields.is_empty());
+    let waiting = |own: &Desired| must_wait(spec, &own.source.spec, own.source.waiting());
+    let waits = !context.outdated.is_empty() || change.current.is_some_and(waiting);
     calendar
         .wait(context.now)
         .filter(|_| waits)

@@ -10,13 +10,13 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
 use super::{PlanBuilder, record};
-use crate::facts::machines::{MachineView, Phase};
 use crate::facts::preflight::{candidate_error, running_versions};
-use crate::facts::{Context, count, revision};
+use crate::facts::{Context, revision};
 use crate::manifests;
 use crate::model::baking::is_restoring;
 use crate::model::desired::{Desired, Pool};
 use crate::model::observed::{Observed, Vm};
+use crate::model::revision::halves::template_digest;
 use crate::model::revision::{encode, inferred};
 use crate::model::version::{minor_release, parse_version};
 
@@ -44,12 +44,13 @@ pub fn promote(
         Context::new(desired, observed, previous, now),
     );
     if !is_due(&context, candidate) {
-        let stored = previous.revision.as_deref()?;
-        next.clone_from(stored);
-        next.replacing = replacing(&context, &stored.replacing);
-        next.spec = with_working_endpoint(&context, candidate).or(next.spec);
-        return (next != *stored).then(|| with(next));
+        return None;
     }
+    // Repeating a reverted edit is no revert.
+    let running = desired.source.running();
+    next.previous = running
+        .filter(|_| !is_revert(&context, candidate))
+        .map(template_digest);
     (next.spec, next.since) = (encode(&candidate.source.spec), Some(Time(now)));
     let mut status = with(next);
     status.pinned_release = inferred::pinned_release(&candidate.source.spec);
@@ -94,7 +95,7 @@ fn is_due(context: &Context<'_>, candidate: &Desired) -> bool {
                 || (is_ready && desired.awaited_version().is_none()));
     }
     context.runs(Activity::Rollout)
-        && (is_ready || (is_valid && spares_machines(context, candidate)))
+        && (is_ready || (is_valid && needs_no_window(context, candidate)))
 }
 
 /// Without a `revertPatch`, only its arrival or its version shows that an edit is meant for a restore.
@@ -117,21 +118,6 @@ fn is_for_restore(context: &Context<'_>, candidate: &Desired) -> bool {
     is_meant && desired.source.edit == Edit::None
 }
 
-/// A new host is the repair of a dead endpoint, so it goes ahead of the rest of its edit.
-fn with_working_endpoint(context: &Context<'_>, candidate: &Desired) -> Option<String> {
-    let running = context
-        .desired
-        .source
-        .running()
-        .filter(|_| context.observed.is_endpoint_down() && context.runs(Activity::Rollout))?;
-    let mut spec = running.clone();
-    spec.control_plane
-        .endpoint
-        .host
-        .clone_from(&candidate.endpoint().host);
-    encode(&spec).filter(|_| spec != *running)
-}
-
 fn runs(vm: &Vm, desired: &Desired) -> bool {
     let pool = vm.meta.pool.as_ref().and_then(|name| desired.pool(name));
     pool.is_some_and(|pool| {
@@ -141,63 +127,43 @@ fn runs(vm: &Vm, desired: &Desired) -> bool {
     })
 }
 
-/// Returns whether the candidate replaces no machine that has joined, or reverts an unfinished rollout.
+/// Returns whether the candidate is a revert, repairs a dead endpoint, or replaces no machine.
+fn needs_no_window(context: &Context<'_>, candidate: &Desired) -> bool {
+    let source = &context.desired.source;
+    is_revert(context, candidate)
+        || (context.observed.is_endpoint_down()
+            && source.waiting() == ["controlPlane.endpoint.host"])
+        || spares_machines(context, candidate)
+}
+
+fn is_revert(context: &Context<'_>, candidate: &Desired) -> bool {
+    let stored = context.previous.revision.as_ref();
+    let previous = stored.and_then(|own| own.previous.as_ref());
+    previous.is_some_and(|own| *own == template_digest(&candidate.source.spec))
+}
+
 fn spares_machines(context: &Context<'_>, candidate: &Desired) -> bool {
     let desired = context.desired;
     let joined = context
         .machines
         .values()
         .filter(|m| m.joined_before() && !m.is_leaving());
-    let mut joined: Vec<_> = joined.filter_map(|m| m.vm).collect();
-    let since = context
-        .previous
-        .revision
-        .as_ref()
-        .and_then(|own| Some(own.since.as_ref()?.0));
-    // Machines of an unfinished rollout may go, if older ones stay in their place.
-    let is_old = |vm: &&Vm| vm.meta.created < since;
-    if joined.iter().any(|vm| is_old(vm) && !runs(vm, desired)) {
-        joined.retain(is_old);
-    }
+    let joined: Vec<_> = joined.filter_map(|m| m.vm).collect();
     // Templates do not cover these.
     let of_certificates = |path: &String| {
         path.starts_with("controlPlane.endpoint") || path.starts_with("controlPlane.certificate")
     };
-    // An empty pool's next machine would be the first to try the edit.
+    // An empty pool's next machine would be the first to try the edit. A new pool is scaling.
     let is_proven = |pool: &Pool| {
-        joined
-            .iter()
-            .any(|vm| vm.meta.pool.as_ref() == Some(&pool.name))
+        desired.pool(&pool.name).is_none()
+            || joined
+                .iter()
+                .any(|vm| vm.meta.pool.as_ref() == Some(&pool.name))
             || context.is_current_hash(&pool.name, &manifests::template_hash(candidate, pool))
     };
     candidate.pools.iter().all(is_proven)
         && joined.iter().all(|vm| runs(vm, candidate))
         && !desired.source.waiting().iter().any(of_certificates)
-}
-
-/// Returns `status.revision.replacing`. A pool stays in it until the successor is ready.
-fn replacing(context: &Context<'_>, before: &[String]) -> Vec<String> {
-    let desired = context.desired;
-    let is_replacing = |pool: &&Pool| {
-        let machines = context.active_machines(&pool.name);
-        let mut requests = desired.source.requests.replace.keys();
-        let is_new = |m: &&MachineView<'_>| !m.joined_before() || m.phase() == Phase::Joined;
-        machines
-            .iter()
-            .any(|m| desired.asks_to_replace(&m.name) && !m.is_unmanaged())
-            || (before.contains(&pool.name)
-                && requests
-                    .any(|name| names::ordinal(&desired.identity.name, &pool.name, name).is_some())
-                && (count(machines.len()) < pool.replicas || machines.iter().any(is_new)))
-    };
-    let only_awaits_window = desired.calendar().wait(context.now).is_some()
-        && !is_restoring(&desired.source.spec, context.previous)
-        && candidate_error(desired, context.observed, context.previous).is_none();
-    let pools = desired.pools.iter().filter(|_| only_awaits_window);
-    pools
-        .filter(is_replacing)
-        .map(|pool| pool.name.clone())
-        .collect()
 }
 
 /// Returns `status.revision`.
@@ -221,7 +187,6 @@ pub(crate) fn status(
         && desired.calendar().wait(now).is_some()
         && !observed.vms.values().all(|vm| runs(vm, desired));
     (next.spec, next.waiting) = (encode(running), desired.source.waiting().to_vec());
-    next.replacing.retain(|_| desired.candidate().is_some());
     Some(next)
 }
 

@@ -2,11 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use guestcluster_api::spec::{ControlPlane, GroupBinding, GuestCluster};
+use guestcluster_api::names::CONTROL_PLANE_POOL;
+use guestcluster_api::spec::{ControlPlane, GroupBinding, GuestCluster, GuestClusterSpec, Oidc};
 use guestcluster_api::status::GuestClusterStatus;
 use k8s_openapi::api::rbac::v1::{ClusterRoleBinding, Subject};
 use serde_json::{Value, json};
 
+use super::revision::candidate;
+
+/// How much of an SSH key a message shows.
+const KEY_CHARS: usize = 23;
 /// Precedes the role in the name of a ClusterRoleBinding of `spec.security.groupBindings`.
 pub(crate) const BINDING_PREFIX: &str = "guestcluster:groups:";
 /// Each of these flags of the API server configures an identity provider.
@@ -60,6 +65,20 @@ pub(crate) fn is_provider_flag(flag: &str) -> bool {
     flag.starts_with("oidc-") || flag.starts_with("authentication-")
 }
 
+/// Returns the settings that decide who signs in, and with which groups.
+pub(crate) fn sign_in(settings: &ControlPlane) -> (Option<&Oidc>, Vec<(&String, &String)>) {
+    let flags = settings.api_server.extra_args.iter();
+    let flags = flags.filter(|(flag, _)| is_provider_flag(flag));
+    (settings.oidc.as_ref(), flags.collect())
+}
+
+pub(crate) fn without_provider(mut settings: ControlPlane) -> ControlPlane {
+    settings.oidc = None;
+    let flags = &mut settings.api_server.extra_args;
+    flags.retain(|flag, _| !is_provider_flag(flag));
+    settings
+}
+
 /// Returns whether an API server may still accept a provider, although these settings have none.
 pub(crate) fn is_provider_removed(settings: &ControlPlane, status: &GuestClusterStatus) -> bool {
     status.access.as_ref().is_some_and(|own| own.provider) && !has_provider(settings)
@@ -75,10 +94,68 @@ fn is_waiting(cluster: &GuestCluster) -> bool {
 
 /// Returns whether an edit that is not in force removes the provider.
 pub(crate) fn has_held_provider_removal(cluster: &GuestCluster) -> bool {
-    is_waiting(cluster)
-        && has_provider(&cluster.spec.control_plane)
-        && !has_provider(&cluster.requested_spec().control_plane)
-        && !class_template(cluster).as_ref().is_some_and(sets_provider)
+    let lacks_provider = |spec: &GuestClusterSpec| !has_provider(&spec.control_plane);
+    has_provider(&cluster.spec.control_plane)
+        && (candidate(cluster).is_some_and(lacks_provider)
+            || (is_waiting(cluster)
+                && lacks_provider(cluster.requested_spec())
+                && !class_template(cluster).as_ref().is_some_and(sets_provider)))
+}
+
+/// Names the access that a waiting edit withdraws, and that the running spec still gives.
+pub(crate) fn withdrawn_by_candidate(cluster: &GuestCluster) -> Vec<String> {
+    let Some(next) = candidate(cluster) else {
+        return Vec::new();
+    };
+    let running = &cluster.spec;
+    let mut bindings = group_bindings(cluster);
+    bindings.retain(|own| !next.security.group_bindings.contains(own));
+    let groups = bindings.iter();
+    let groups = groups.map(|own| format!("group {} ({})", own.group, own.cluster_role));
+    let [old, new] = [running, next].map(|spec| spec.control_plane.oidc.as_ref());
+    let issuer = old.filter(|old| {
+        new.is_none_or(|new| (&new.issuer_url, &new.client_id) != (&old.issuer_url, &old.client_id))
+    });
+    let issuer = issuer.map(|old| format!("client {} of {}", old.client_id, old.issuer_url));
+    let (old, new) = (ssh_keys(running), ssh_keys(next));
+    let is_withdrawn = |(pool, key): &&(&str, &str)| {
+        let has_key = |(_, other): &(&str, &str)| other == key;
+        let is_kept =
+            next.workers.iter().any(|own| own.name == *pool) || *pool == CONTROL_PLANE_POOL;
+        !new.contains(&(*pool, *key)) && (is_kept || !new.iter().any(has_key))
+    };
+    let keys = old
+        .iter()
+        .filter(is_withdrawn)
+        .map(|(_, key)| describe_key(key));
+    groups
+        .chain(issuer)
+        .chain(keys.collect::<BTreeSet<_>>())
+        .collect()
+}
+
+/// Returns each pool with each key that opens its machines.
+fn ssh_keys(spec: &GuestClusterSpec) -> BTreeSet<(&str, &str)> {
+    let pools = spec.workers.iter().map(|own| (&*own.name, &own.node));
+    let pools = pools.chain([(CONTROL_PLANE_POOL, &spec.control_plane.node)]);
+    pools
+        .flat_map(|(pool, node)| {
+            let keys = [&spec.node, node].map(|own| &own.ssh_authorized_keys);
+            keys.into_iter()
+                .flatten()
+                .map(move |key| (pool, key.trim()))
+        })
+        .collect()
+}
+
+/// The end of a key is its comment, or else tells it from others.
+fn describe_key(key: &str) -> String {
+    let start = key
+        .char_indices()
+        .rev()
+        .nth(KEY_CHARS)
+        .map_or(0, |(index, _)| index);
+    format!("SSH key …{}", &key[start..])
 }
 
 /// Returns the group bindings of the spec in force, without those that have been withdrawn. A

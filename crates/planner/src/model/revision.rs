@@ -1,7 +1,8 @@
 //! Derives the spec in force from a guest's stored revision and its candidate (ADR 29).
 
-mod fields;
+pub(crate) mod halves;
 pub(crate) mod inferred;
+mod restore_patch;
 
 use std::sync::Arc;
 
@@ -11,7 +12,6 @@ use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
 use guestcluster_api::status::Specs;
 
 use super::baking::is_restoring;
-pub(crate) use fields::hold;
 
 /// Replaces `spec` with the one that the guest runs. Outside a cache, use
 /// [`InForce`](super::desired::InForce), which cannot be written back.
@@ -46,8 +46,9 @@ fn resolve(cluster: &GuestCluster) -> Option<(GuestClusterSpec, Option<GuestClus
         .restore
         .as_ref()
         .and_then(|request| request.revert_patch.as_deref());
-    let patched =
-        |into: &_, from: &_| fields::take_patched(into, from, patch, cluster.class().is_some());
+    let patched = |into: &_, from: &_| {
+        restore_patch::take_patched(into, from, patch, cluster.class().is_some())
+    };
 
     let mut specs = Specs::default();
     specs.accepted.clone_from(accepted);
@@ -63,16 +64,20 @@ fn resolve(cluster: &GuestCluster) -> Option<(GuestClusterSpec, Option<GuestClus
     } else {
         stored
     };
-    let (running, waiting) = hold(&specs.candidate, &stored, status)?;
-    let (mut spec, mut edited) = match (edit, revision) {
-        (Edit::Held, _) => (running.clone(), Some(patched(&running, accepted))),
-        (Edit::Revertible, _) => (patched(&running, accepted), None),
+    let waited = revision.map_or(&[][..], |own| &own.waiting);
+    let (running, grown, waiting) = if halves::must_wait(&specs.candidate, &stored, waited) {
+        let running = halves::join(&specs.candidate, &stored);
+        let grown = halves::grown(running.clone(), &specs.candidate);
+        let waiting = halves::differences(&grown, &specs.candidate);
+        (running, grown, waiting)
+    } else {
+        (specs.candidate.clone(), specs.candidate.clone(), Vec::new())
+    };
+    let (mut spec, mut edited) = match edit {
+        Edit::Held => (grown.clone(), Some(patched(&grown, accepted))),
+        Edit::Revertible => (patched(&grown, accepted), None),
         _ if waiting.is_empty() => return None,
-        (_, Some(own)) => (
-            fields::take_for_pools(&running, accepted, &own.replacing)?,
-            None,
-        ),
-        (_, None) => (running.clone(), None),
+        _ => (grown, None),
     };
     // These are not serialized.
     let earlier = cluster

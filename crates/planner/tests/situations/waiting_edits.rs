@@ -2,6 +2,8 @@
 
 #![cfg(test)]
 
+mod whole;
+
 use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::requests::Request;
 use guestcluster_api::restore::RestorePhase;
@@ -51,7 +53,7 @@ fn cancelled_replacement_keeps_its_machine(#[case] edit: fn(&mut World)) {
 }
 
 #[rstest]
-fn only_a_requested_machine_gets_the_edit(#[values((1, 0), (0, 1))] limits: (u8, u8)) {
+fn requested_machine_is_built_from_the_revision(#[values((1, 0), (0, 1))] limits: (u8, u8)) {
     let mut world = frozen();
     let (before, old) = (vmis(&world), template(&world, WORKER));
     world.step(Step::ReplaceWorkers(limits.0, limits.1));
@@ -59,13 +61,13 @@ fn only_a_requested_machine_gets_the_edit(#[values((1, 0), (0, 1))] limits: (u8,
     assert_eq!(stopped(&mut world, &before), [WORKER]);
     world.step(Step::AddWorker);
     stopped(&mut world, &before);
-    assert_ne!(template(&world, "prod-general-3"), old);
+    assert_eq!(template(&world, "prod-general-3"), old);
     assert_eq!(template(&world, "prod-general-4"), old);
     let before = vmis(&world);
     world.step(CloseWindow(false));
     assert_eq!(
         stopped(&mut world, &before),
-        ["prod-general-2", "prod-general-4"]
+        ["prod-general-2", "prod-general-3", "prod-general-4"]
     );
 }
 
@@ -195,9 +197,14 @@ fn class_withdraws_access_while_its_rollout_is_held(
     assert_eq!(roll_out(&mut halted, "2", &next), 1);
     assert_eq!(roll_out(&mut fleet, "2", &next), 0);
     let guest = &fleet.guests[0];
+    // A guest in its turn has the whole revision, whose machines' half waits.
     assert_eq!(
         guest.status().access.unwrap().provider,
-        last_removed == "security"
+        last_removed == "security" || hold == "guest's window"
+    );
+    assert_eq!(
+        guest.is_true(ConditionType::CredentialsUpToDate),
+        last_removed == "security" || hold != "guest's window"
     );
     assert!(guest.in_force().unwrap().spec.node.ntp_servers.is_empty());
 
@@ -238,9 +245,14 @@ fn revert_takes_no_other_edit_along() {
     assert!(world.has_node("prod-other-1"));
 }
 
-#[test]
-fn new_host_of_a_dead_endpoint_does_not_wait() {
-    let world = after(&[CloseWindow(true), Step::Rename(1), Step::Upgrade(4)]);
+#[rstest]
+#[case::alone(Step::Advance(1), json!(null))]
+#[case::with_an_upgrade(Step::Upgrade(4), json!(["controlPlane.endpoint.host", "version"]))]
+fn new_host_of_a_dead_endpoint_waits_only_with_other_edits(
+    #[case] other: Step,
+    #[case] waiting: Value,
+) {
+    let world = after(&[CloseWindow(true), Step::Rename(1), other]);
     let mut observed = world.observe();
     observed.endpoint = Probe::Unreachable("no route".to_owned());
     if let Probe::Known(guest) = &mut observed.guest {
@@ -248,7 +260,7 @@ fn new_host_of_a_dead_endpoint_does_not_wait() {
     }
     assert_eq!(
         json!(world.dry_run_with(&observed).1)["revision"]["waiting"],
-        json!(["version"])
+        waiting
     );
 }
 
@@ -268,6 +280,9 @@ fn broken_edit_holds_up_neither_a_restore_nor_a_revocation() {
     assert_eq!(world.restore_phase(), Some(RestorePhase::Completed));
     world.edit(|guest| guest.spec.control_plane.oidc = None);
     settle(&mut world);
+    assert_eq!(world.bound_groups().len(), 0);
+    assert_says(&world, "accept the removed identity provider");
+    play(&mut world, &[Step::BreakStorageClass(false)]);
     assert!(!world.status().access.unwrap().provider);
 }
 
@@ -318,4 +333,33 @@ fn edit_with_a_new_image_cures_a_revision_that_fails_its_checks() {
     assert_says(&world, "is not in force. The guest is frozen");
     play(&mut world, &[CloseWindow(false)]);
     assert!(world.is_ready() && world.is_up_to_date());
+}
+
+#[rstest]
+#[case::dropped(&["192.0.2.0/24"], 1)]
+#[case::replaced(&["192.0.2.0/24", "198.51.100.0/25"], 2)]
+fn class_withdraws_a_source_range_from_an_unhealthy_guest(
+    #[case] ranges: &[&str],
+    #[case] left: usize,
+) {
+    let template =
+        |ranges: &[&str]| json!({ "controlPlane": { "endpoint": { "sourceRanges": ranges } } });
+    let first = json!({ "template": template(&["192.0.2.0/24", "198.51.100.0/24"]) });
+    let guest = World::new(0, cluster("prod").build()).single_step();
+    let mut fleet = Fleet::new(vec![guest.with_controllers()], &first, &json!({}));
+    let run = |fleet: &mut Fleet| {
+        fleet.reconcile();
+        settle(&mut fleet.guests[0]);
+    };
+    run(&mut fleet);
+    play(&mut fleet.guests[0], &[Step::DisconnectGuest]);
+    (fleet.class.spec.revision, fleet.rollout.spec.revision) = ("2".to_owned(), "2".to_owned());
+    fleet.class.spec.template = from_value(template(ranges)).unwrap();
+    fleet.rollout.status = None;
+    run(&mut fleet);
+    run(&mut fleet);
+    let guest = fleet.guests[0].in_force().unwrap();
+    assert_ne!(guest.class().unwrap().revision.as_deref(), Some("2"));
+    let in_force = guest.spec.control_plane.endpoint.source_ranges.as_ref();
+    assert_eq!(in_force.unwrap().len(), left);
 }

@@ -173,21 +173,25 @@ fn removal_of_the_identity_provider_does_not_wait() {
 }
 
 #[test]
-fn other_flags_wait_while_the_identity_provider_is_removed() {
+fn identity_provider_waits_only_with_other_flags() {
     fn flags(spec: &mut GuestClusterSpec, flags: serde_json::Value) {
         spec.control_plane.api_server.extra_args = from_value(flags).unwrap();
     }
     let oidc = json!({ "oidc-issuer-url": "https://sso.example", "oidc-client-id": "guest" });
     let mut world = outdated(weekly().with(|spec| flags(spec, oidc)));
     let before = vmis(&world);
-    let rest = json!({ "v": "4", "oidc-client-id": "guest" });
-    world.edit(|cluster| flags(&mut cluster.spec, rest));
-    assert_eq!(stopped(&mut world, &before), ["prod-cp-1"]);
-    assert!(world.awaits_window() && !world.status().access.unwrap().provider);
-    let in_force = world.in_force().unwrap();
-    assert!(in_force.spec.control_plane.api_server.extra_args.is_empty());
-    let waiting = world.status().revision.unwrap().waiting;
-    assert!(waiting.contains(&"controlPlane.apiServer".to_owned()));
+    let template = world.in_force().unwrap().spec.clone();
+    let mut removed = world.clone();
+    world.edit(|cluster| flags(&mut cluster.spec, json!({ "v": "4" })));
+    assert_eq!(stopped(&mut world, &before), [""; 0]);
+    assert_says(&world, "accept the removed identity provider");
+
+    removed.edit(|cluster| {
+        cluster.spec = template;
+        flags(&mut cluster.spec, json!({}));
+    });
+    assert_eq!(stopped(&mut removed, &before), ["prod-cp-1"]);
+    assert!(!removed.status().access.unwrap().provider);
 }
 
 /// Sets the version, and says whether the guest and its pool name an image.

@@ -88,29 +88,25 @@
 - cases: [volumes.snapshots]
   lines: ["guest CustomResourceDefinition/* expected nothing"]
 
-# A requested machine gets the waiting edit.
-- cases: [Beside(Replace]
-  lines: ["done: * prod-general-N"]
+# An edit that withdraws access is reported while it waits.
+- cases: [sshAuthorizedKeys, oidc.clientID, oidc.issuerURL]
+  lines: ['status CredentialsUpToDate is "False Revoking"']
 
 # A patch of `workers` replaces the whole list, and so contains the pools' waiting edits.
 - cases: ["workers[]*Beside(RestorePatch", classRef*Beside(RestorePatch]
   lines: [MachineSet prod.elastic/metadata/annotations]
 
-# The edits that those two apply decide whether the pool can live-migrate.
+# The edits that it applies decide whether the pool can live-migrate.
 - cases:
-    - "devices[].deviceName set Beside(Replace"
     - "devices[].deviceName set Beside(RestorePatch"
-    - "workers[].machine.dataDisks[].name set Beside(Replace"
     - "workers[].machine.dataDisks[].name set Beside(RestorePatch"
   lines: ["MigrationPolicy tenant-a.prod* is nothing, expected"]
-- cases: ["workers[]*.accessMode set Beside(Replace", "workers[]*.accessMode set Beside(RestorePatch"]
+- cases: ["workers[]*.accessMode set Beside(RestorePatch"]
   lines: ["MigrationPolicy tenant-a.prod*, expected nothing"]
-- cases: ["devices[].deviceName set Beside(Replace"]
-  lines: ['done: status LiveMigratable is "False NotMigratable"']
 
 # These scale the pool of the new name, whose machines may have another size. It does not exist yet.
 - cases: ["workers[].name*Beside(Scale", "workers[].name*Beside(RejectedEdit"]
-  lines: [prod-general-N]
+  lines: [prod-a-N, prod-general-N, "machines is prod-a-1,prod-cp-1, expected prod-a-1,prod-a-2,"]
 
 # A group is not bound while the issuer that it is meant for waits.
 - cases: [oidc.issuerURL*Beside(RemoveGroup]

@@ -135,6 +135,20 @@ fn play(world: &mut World, operation: Operation) -> Vec<Stage> {
     all
 }
 
+/// Returns the twin for an operation. One that shrinks or changes a pool queues behind any edit that
+/// waits, so its twin gets an unrelated one.
+fn expecting(twin: &World, operation: Operation) -> World {
+    let mut world = twin.clone();
+    if matches!(operation, Operation::ScaleDown | Operation::EndAutoscaling) {
+        world.edit(|guest| {
+            let flags = &mut guest.spec.control_plane.scheduler.extra_args;
+            flags.insert("vmodule".to_owned(), "twin=2".to_owned());
+        });
+        settle(&mut world);
+    }
+    world
+}
+
 /// The frozen guests, and what operations do to those without an edit.
 #[derive(Default)]
 pub(super) struct Twins {
@@ -160,7 +174,7 @@ impl Twins {
         let expected = self
             .played
             .entry((key, operation))
-            .or_insert_with(|| play(&mut twin.clone(), operation));
+            .or_insert_with(|| play(&mut expecting(twin, operation), operation));
         let mut world = twin.clone();
         world.set_logging(true);
         freeze_with(&mut world, &after, origin);

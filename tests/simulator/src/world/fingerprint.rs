@@ -89,7 +89,7 @@ impl World {
         status
             .revision
             .as_ref()
-            .map(|own| (&own.waiting, &own.replacing))
+            .map(|own| (&own.waiting, &own.previous))
             .hash(hasher);
         for image in status
             .node_images

@@ -15,6 +15,7 @@ use crate::model::access::is_provider_removed;
 use crate::model::desired::Desired;
 use crate::model::observed::Observed;
 
+const MAX_LISTED: usize = 10;
 const CA_WARNING_PERIOD: SignedDuration = SignedDuration::from_hours(2 * 8760);
 
 pub(crate) fn status(
@@ -46,6 +47,7 @@ pub(crate) fn is_in_use(facts: &Facts<'_>) -> bool {
     facts.desired.credentials != Credentials::default()
         || facts.status.access.is_some()
         || facts.desired.source.has_held_rotation
+        || !facts.desired.source.withdrawn_access.is_empty()
         || rotation::keys(facts.desired, facts.observed).serial > 0
 }
 
@@ -64,6 +66,17 @@ fn withdrawal(facts: &Facts<'_>) -> Option<Verdict> {
         } else {
             format!("The revocation is waiting for {cause}")
         };
+        return Some(no(Reason::Revoking, message));
+    }
+    let withdrawn = &desired.source.withdrawn_access;
+    if let Some(listed) = withdrawn.chunks(MAX_LISTED).next() {
+        let more = withdrawn.len() - listed.len();
+        let more = (more > 0).then(|| format!(" and {more} more"));
+        let message = format!(
+            "Withdrawn access works until a waiting edit is rolled out: {}{}. See the UpToDate condition",
+            listed.join(", "),
+            more.unwrap_or_default()
+        );
         return Some(no(Reason::Revoking, message));
     }
     let is_unread =

@@ -8,7 +8,8 @@ use guestcluster_capacity::Quantity;
 
 use super::{Admission, Checked, tenant_of};
 use crate::model::autoscaling;
-use crate::model::revision::{candidate, hold};
+use crate::model::revision::candidate;
+use crate::model::revision::halves::{grown, join};
 use crate::model::window::can_close;
 
 /// Returns the number of guests, vCPUs and bytes of memory that a spec can grow to.
@@ -34,19 +35,13 @@ pub(super) fn check(
     before: Option<&GuestClusterSpec>,
     after: &GuestClusterSpec,
 ) -> Checked<()> {
-    // Replicas apply at once, also to machines whose smaller size waits.
+    // A pool grows at once, also with machines whose smaller size waits.
     let (running, status) = (&input.cluster.spec, input.cluster.status.as_ref());
     let can_wait =
         before.is_some() && (can_close(&after.maintenance) || after.version != running.version);
     let most = |spec| {
-        let held = status
-            .filter(|_| can_wait)
-            .and_then(|status| hold(spec, running, status));
-        let (held, own) = (
-            held.map(|(held, _)| usage(&held, status))
-                .unwrap_or_default(),
-            usage(spec, status),
-        );
+        let held = can_wait.then(|| usage(&grown(join(spec, running), spec), status));
+        let (held, own) = (held.unwrap_or_default(), usage(spec, status));
         [0, 1, 2].map(|index| held[index].max(own[index]))
     };
     let (before, after) = (before.map(most).unwrap_or_default(), most(after));

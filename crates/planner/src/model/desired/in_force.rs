@@ -55,6 +55,8 @@ pub struct Source {
     pub(crate) has_held_rotation: bool,
     /// The user has removed the identity provider, which is still in force.
     pub(crate) has_held_provider_removal: bool,
+    /// The access that the candidate withdraws, and that works until it is promoted.
+    pub(crate) withdrawn_access: Vec<String>,
     /// The edited spec, while its restore is verified.
     pub(crate) edited: Option<Box<Result<Desired, SpecErrors>>>,
     /// Why class admission has left the edit out of `edited`.
@@ -114,6 +116,7 @@ impl Source {
             is_earlier: edited.is_some(),
             has_held_rotation: rotation.is_some() && rotation != cluster.spec.credentials.rotation,
             has_held_provider_removal: access::has_held_provider_removal(cluster),
+            withdrawn_access: access::withdrawn_by_candidate(cluster),
             edited: edited.filter(|_| is_verified).map(parse),
             rejected_edit: rejected_edit(cluster),
         }

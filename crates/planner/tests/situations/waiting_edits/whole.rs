@@ -1,0 +1,202 @@
+//! An edit of the machines' half waits whole.
+
+use guestcluster_api::conditions::ConditionType;
+use guestcluster_api::spec::{GuestClusterSpec, RotationStep};
+use guestcluster_simulator::pairs::settle;
+use guestcluster_simulator::world::Step::CloseWindow;
+use guestcluster_simulator::world::{Step, World};
+use rstest::rstest;
+use serde_json::{Value, from_value, json};
+
+use crate::situations::cluster;
+use crate::situations::operations::play;
+use crate::situations::spec::{assert_has, condition};
+
+const KEY: &str = "ssh-ed25519 AAAAC3Nza former@example.com";
+
+fn edit(world: &mut World, change: impl FnOnce(&mut GuestClusterSpec)) {
+    world.edit(|guest| change(&mut guest.spec));
+    settle(world);
+    assert_eq!(world.violations().first(), None, "{}", world.log());
+}
+
+fn patch(world: &mut World, patch: &Value) {
+    edit(world, |spec| {
+        let mut object = json!(spec);
+        json_patch::merge(&mut object, patch);
+        *spec = from_value(object).unwrap();
+    });
+}
+
+fn bindings(groups: &[&str]) -> Value {
+    let binding = |group| json!({ "group": group, "clusterRole": "cluster-admin" });
+    json!({ "groupBindings": groups.iter().map(binding).collect::<Vec<_>>() })
+}
+
+fn frozen() -> World {
+    let guest = cluster("prod").control_plane(1).workers("general", 2);
+    let mut world = World::new(0, guest.build())
+        .single_step()
+        .with_controllers();
+    let oidc =
+        json!({ "issuerURL": "https://sso.example", "clientID": "guest", "groupsClaim": "groups" });
+    let spec = json!({
+        "controlPlane": { "oidc": oidc }, "security": bindings(&["ops", "dev"]),
+        "node": { "sshAuthorizedKeys": [KEY] },
+    });
+    patch(&mut world, &spec);
+    play(&mut world, &[CloseWindow(true)]);
+    world
+}
+
+fn groups(world: &World) -> Vec<String> {
+    let bound = world.bound_groups().into_iter();
+    bound.map(|own| own.replace("cluster-admin/", "")).collect()
+}
+
+#[test]
+fn pool_shrinks_only_with_its_larger_machines() {
+    let mut world = frozen();
+    let before = world.running();
+    edit(&mut world, |spec| {
+        spec.workers[0].replicas = 1;
+        spec.workers[0].machine.cpu *= 2;
+    });
+    assert_eq!(world.running(), before);
+    let waiting = world.status().revision.unwrap().waiting;
+    assert_eq!(
+        waiting,
+        ["workers[general].machine", "workers[general].replicas"]
+    );
+    play(&mut world, &[CloseWindow(false)]);
+    assert_eq!(world.running(), ["prod-cp-1", "prod-general-3"]);
+}
+
+#[test]
+fn growth_applies_at_once_and_is_not_stored() {
+    let mut world = frozen();
+    let stored = world.status().revision.unwrap().spec;
+    edit(&mut world, |spec| spec.workers[0].machine.cpu = 2);
+    edit(&mut world, |spec| spec.workers[0].replicas = 3);
+    assert_eq!(world.usable_workers(), 3);
+    assert_eq!(world.status().revision.unwrap().spec, stored);
+    edit(&mut world, |spec| spec.workers[0].replicas = 1);
+    assert_eq!(world.usable_workers(), 2);
+}
+
+#[test]
+fn drain_timeout_does_not_wait() {
+    let mut world = frozen();
+    edit(&mut world, |spec| {
+        spec.workers[0].machine.cpu = 2;
+        spec.workers[0].drain_timeout_seconds = 60;
+    });
+    let running = world.in_force().unwrap().spec.workers[0].clone();
+    assert_eq!(
+        (running.machine.cpu, running.drain_timeout_seconds),
+        (4, 60)
+    );
+}
+
+#[test]
+fn revert_brings_back_a_deleted_worker() {
+    let mut world = frozen();
+    edit(&mut world, |spec| {
+        spec.workers[0].replicas = 1;
+        spec.workers[0].rollout =
+            from_value(json!({ "maxSurge": 0, "maxUnavailable": 1 })).unwrap();
+    });
+    play(&mut world, &[CloseWindow(false)]);
+    let good = world.cluster().unwrap().spec.workers.clone();
+    world.set(guestcluster_simulator::world::Fault::ClonesHang, true);
+    edit(&mut world, |spec| spec.workers[0].machine.cpu = 2);
+    assert_eq!(world.usable_workers(), 0);
+    play(&mut world, &[CloseWindow(true)]);
+    let bad = world.cluster().unwrap().spec.workers.clone();
+    edit(&mut world, |spec| spec.workers = good);
+    assert_eq!(world.status().revision.unwrap().waiting, [""; 0]);
+    world.set(guestcluster_simulator::world::Fault::ClonesHang, false);
+    settle(&mut world);
+    assert!(world.is_ready() && world.is_up_to_date());
+
+    edit(&mut world, |spec| spec.workers = bad);
+    assert_eq!(
+        world.status().revision.unwrap().waiting,
+        ["workers[general].machine"]
+    );
+}
+
+#[rstest]
+#[case::issuer(json!({ "issuerURL": "https://other.example" }), &["platform"], "group dev")]
+#[case::claim(json!({ "groupsClaim": "roles" }), &["ops", "admin"], "group dev")]
+fn new_group_waits_for_its_sign_in_settings(
+    #[case] oidc: Value,
+    #[case] wanted: &[&str],
+    #[case] named: &str,
+) {
+    let mut world = frozen();
+    let spec = json!({ "controlPlane": { "oidc": oidc }, "security": bindings(wanted) });
+    patch(&mut world, &spec);
+    assert_eq!(groups(&world), ["dev", "ops"]);
+    let credentials = condition(&world.status(), "CredentialsUpToDate");
+    assert_has(&credentials, "False Revoking");
+    assert_has(&credentials, named);
+    play(&mut world, &[CloseWindow(false)]);
+    let mut wanted = wanted.to_vec();
+    wanted.sort_unstable();
+    assert_eq!(groups(&world), wanted);
+    assert!(world.is_true(ConditionType::CredentialsUpToDate));
+}
+
+#[test]
+fn removed_group_does_not_wait_for_sign_in_settings() {
+    let mut world = frozen();
+    let oidc = json!({ "groupsClaim": "roles" });
+    patch(
+        &mut world,
+        &json!({ "controlPlane": { "oidc": oidc }, "security": bindings(&["ops"]) }),
+    );
+    assert_eq!(groups(&world), ["ops"]);
+}
+
+#[test]
+fn provider_that_goes_with_other_edits_loses_its_groups() {
+    let mut world = frozen();
+    let before = world.running();
+    let spec = json!({
+        "controlPlane": { "oidc": null }, "security": null, "node": { "ntpServers": ["ntp.example"] },
+    });
+    patch(&mut world, &spec);
+    assert_eq!((groups(&world), world.running()), (Vec::new(), before));
+    assert_has(
+        &condition(&world.status(), "CredentialsUpToDate"),
+        "False Revoking",
+    );
+}
+
+#[rstest]
+fn removed_ssh_key_is_named(
+    #[values(Step::Advance(1), Step::Rotate(Some(RotationStep::Drop)))] then: Step,
+) {
+    let mut world = frozen();
+    edit(&mut world, |spec| spec.node.ssh_authorized_keys.clear());
+    play(&mut world, &[then]);
+    let credentials = condition(&world.status(), "CredentialsUpToDate");
+    assert_has(&credentials, "False Revoking");
+    assert_has(&credentials, "former@example.com");
+    play(&mut world, &[CloseWindow(false)]);
+    assert!(world.is_true(ConditionType::CredentialsUpToDate));
+}
+
+#[test]
+fn old_pool_outlasts_the_removal_of_its_successor() {
+    let mut world = frozen();
+    let before = world.running();
+    edit(&mut world, |spec| {
+        "renamed".clone_into(&mut spec.workers[0].name)
+    });
+    edit(&mut world, |spec| spec.workers.clear());
+    assert_eq!(world.running(), before);
+    play(&mut world, &[CloseWindow(false)]);
+    assert_eq!(world.running(), ["prod-cp-1"]);
+}
