@@ -4200,13 +4200,11 @@ spec:
                   lost:
                     description: The machines' own revision is not stored, so an edit has taken its place early.
                     type: boolean
-                  replacing:
-                    description: The pools whose next machine gets those edits, because its replacement was requested.
-                    items:
-                      maxLength: 32768
-                      type: string
-                    maxItems: 10000
-                    type: array
+                  previous:
+                    description: Digest of the machine templates before that edit. An edit that returns to them does not wait.
+                    maxLength: 32768
+                    nullable: true
+                    type: string
                   since:
                     description: When an edit that replaces machines was last promoted.
                     format: date-time

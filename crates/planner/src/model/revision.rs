@@ -76,24 +76,26 @@ fn resolve(cluster: &GuestCluster) -> Option<(GuestClusterSpec, Option<GuestClus
     let (mut spec, mut edited) = match edit {
         Edit::Held => (grown.clone(), Some(patched(&grown, accepted))),
         Edit::Revertible => (patched(&grown, accepted), None),
-        _ if waiting.is_empty() => return None,
-        _ => (grown, None),
+        Edit::None if waiting.is_empty() => return None,
+        Edit::None => (grown, None),
     };
-    // These are not serialized.
+    for spec in edited.iter_mut().chain([&mut spec]) {
+        set_addon_namespaces(spec, cluster);
+    }
+    (specs.running, specs.waiting) = (Arc::new(running), waiting);
+    Some((spec, edited, specs))
+}
+
+/// A stored spec lacks the namespaces of its class's add-ons.
+fn set_addon_namespaces(spec: &mut GuestClusterSpec, cluster: &GuestCluster) {
     let earlier = cluster
         .class()
         .and_then(|class| class.before_restore.as_ref()?.class());
-    for addon in edited
-        .iter_mut()
-        .chain([&mut spec])
-        .flat_map(|spec| &mut spec.addons.manifests)
-    {
+    for addon in &mut spec.addons.manifests {
         let mut classes = cluster.class().into_iter().chain(&earlier);
         addon.namespace =
             classes.find_map(|class| class.addon_namespaces.get(&addon.name).cloned());
     }
-    (specs.running, specs.waiting) = (Arc::new(running), waiting);
-    Some((spec, edited, specs))
 }
 
 /// Returns `status.revision.spec`.

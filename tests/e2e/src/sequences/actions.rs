@@ -229,10 +229,10 @@ impl Sequence<'_> {
             "-n",
             self.guest.namespace,
             "--yes",
-            // Backups are actions of their own, whose results the sequence tracks.
-            "--skip-backup",
         ];
-        let arguments = [&command, flags].concat();
+        let mut arguments = [&command, flags].concat();
+        // Backups are actions of their own, whose results the sequence tracks.
+        arguments.extend((!flags.contains(&"--cancel")).then_some("--skip-backup"));
         let written = until("the plugin writes its request", TIMEOUT, || async {
             Ok((request().await? != before).then_some(()))
         });

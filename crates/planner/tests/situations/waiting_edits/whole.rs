@@ -193,7 +193,7 @@ fn old_pool_outlasts_the_removal_of_its_successor() {
     let mut world = frozen();
     let before = world.running();
     edit(&mut world, |spec| {
-        "renamed".clone_into(&mut spec.workers[0].name)
+        "renamed".clone_into(&mut spec.workers[0].name);
     });
     edit(&mut world, |spec| spec.workers.clear());
     assert_eq!(world.running(), before);

@@ -164,10 +164,10 @@ impl Member<'_> {
             && self.entry.state == GuestState::Pending
             && let Some(wait) = Calendar::of(self.guest).wait(input.now)
         {
-            match ahead.checked_sub(1) {
-                Some(left) => *ahead = left,
-                None => (self.entry.message, self.awaits_window) = (Some(wait), true),
+            if *ahead == 0 {
+                (self.entry.message, self.awaits_window) = (Some(wait), true);
             }
+            *ahead = ahead.saturating_sub(1);
         }
         self.entry.message.is_none()
     }
