@@ -3,7 +3,7 @@
 //! kube's own builder ignores the credentials of a SOCKS5 proxy, tunnels plain HTTP, and rejects
 //! X.509 v1 client certificates.
 
-mod apply_patch;
+mod patches;
 pub mod proxy;
 mod tls;
 mod transport;
@@ -35,7 +35,7 @@ pub fn builder(config: &Config) -> kube::Result<ClientBuilder<Stack>> {
         .option_layer(config.default_retry.then(retry))
         .option_layer(config.auth_layer()?)
         .layer(config.extra_headers_layer()?)
-        .service(apply_patch::escaping(transport::new(config)?));
+        .service(patches::escaping(transport::new(config)?));
     Ok(ClientBuilder::new(
         BoxService::new(stack),
         &config.default_namespace,

@@ -1,4 +1,5 @@
-//! Any string is stored unchanged, by an apply and by kubectl from the YAML that we write.
+//! Any string is stored unchanged, by an apply and by kubectl from the YAML that we write, and a
+//! JSON patch finds it again.
 
 use std::path::Path;
 use std::process::Command;
@@ -17,7 +18,7 @@ use serde_json::{Value, json};
 use crate::scenarios::writer;
 
 const MISENCODED: &str = "itâ\u{80}\u{99}s";
-const CHARACTERS: &str = "\0\u{1b}\u{7f}\u{80}\u{85}\u{9f}\u{a0}\u{2028}\u{2029}\u{d7ff}\u{e000}\u{feff}\
+const CHARACTERS: &str = "\0\u{8}\u{c}\u{1b}\u{7f}\u{80}\u{85}\u{9f}\u{a0}\u{2028}\u{2029}\u{d7ff}\u{e000}\u{feff}\
     \u{fffd}\u{fffe}\u{ffff}\u{10000}😀\u{10ffff}\r\"'\\/#&*!|>%@`?{}[],";
 const LAYOUT: [&str; 8] = [" ", "  ", "\t", "\n", "\n\n", "- ", ": ", "word"];
 const WORDS: &str =
@@ -59,6 +60,8 @@ pub async fn survive_an_apply(server: &Server) {
         let stored = writer().apply(&api, &manifest).await.unwrap();
         assert_eq!(json!(stored.data), manifest["data"]);
         assert_eq!(stored.annotations()["key"], MISENCODED);
+        let test = json!([{ "op": "test", "path": "/data", "value": stored.data }]);
+        writer().patch(&api, "strings", test).await.unwrap();
     }
 }
 
