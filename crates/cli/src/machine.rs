@@ -4,7 +4,7 @@ mod drain;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use guestcluster_api::conditions::ConditionType;
+use guestcluster_api::conditions::{ConditionType, Reason};
 use guestcluster_api::requests::Request;
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_api::status::MachineStatus;
@@ -111,7 +111,9 @@ fn progress(cluster: &GuestCluster, name: &str, is_spent: bool) -> (String, bool
         _ => {
             let cause = [Paused, Hibernated, Stalled, Reconciling]
                 .into_iter()
-                .find_map(holds);
+                .filter_map(holds)
+                // A request does not wait for the window, so its advice would be wrong.
+                .find(|c| c.reason != Reason::AwaitingWindow.as_str());
             (
                 cause
                     .map_or("Waiting for the operator", |c| &c.message)

@@ -97,7 +97,7 @@ fn main() -> ExitCode {
         Err(help) => help.exit(),
     };
     run(&arguments).unwrap_or_else(|error| {
-        eprintln!("error: {error:#}");
+        eprintln!("error: {}", output::describe(&error));
         match arguments.command {
             Command::Plan(_) => plan::Exit::Error.into(),
             _ => ExitCode::FAILURE,

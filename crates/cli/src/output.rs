@@ -99,3 +99,29 @@ pub fn write(text: &str) -> Result<()> {
         _ => Ok(()),
     }
 }
+
+/// Returns an error with its causes. kube's own text for an API error is a debug struct.
+pub fn describe(error: &anyhow::Error) -> String {
+    let mut parts = Vec::new();
+    for cause in error.chain() {
+        if let Some(kube::Error::Api(status)) = cause.downcast_ref() {
+            parts.push(status.message.clone());
+            break;
+        }
+        parts.push(cause.to_string());
+    }
+    parts.join(": ")
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn api_error_is_only_its_message() {
+        let status = kube::core::Status::failure("backup one already exists", "AlreadyExists");
+        let error = anyhow::Error::from(kube::Error::Api(status.boxed())).context("cannot back up");
+        assert_eq!(
+            super::describe(&error),
+            "cannot back up: backup one already exists"
+        );
+    }
+}

@@ -116,7 +116,10 @@ pub fn preview(change: &Change<'_>, now: Timestamp) -> Preview {
         .notes
         .extend(postponed.map(|after| format!("spec.rolloutAfter takes effect at {after}")));
     preview.notes.extend(images::warnings(change));
-    let waiting = change.current.and_then(crate::facts::revision::subject);
+    let waiting = change
+        .current
+        .filter(|_| needs_promotion(change))
+        .and_then(crate::facts::revision::subject);
     preview.notes.extend(
         waiting.map(|edit| format!("{edit} already waits. The steps include what remains of it")),
     );
@@ -336,10 +339,16 @@ fn notes(change: &Change<'_>, context: &Context<'_>) -> Vec<String> {
         .collect()
 }
 
+fn needs_promotion(change: &Change<'_>) -> bool {
+    let spec = &change.desired.source.spec;
+    let waits = |own: &Desired| must_wait(spec, &own.source.spec, own.source.waiting());
+    change.current.is_some_and(waits)
+}
+
 fn window_note(change: &Change<'_>, context: &Context<'_>) -> Option<String> {
-    let (spec, calendar) = (&context.desired.source.spec, context.desired.calendar());
-    let waiting = |own: &Desired| must_wait(spec, &own.source.spec, own.source.waiting());
-    let waits = !context.outdated.is_empty() || change.current.is_some_and(waiting);
+    // The context assumes that the window is open.
+    let calendar = change.desired.calendar();
+    let waits = !context.outdated.is_empty() || needs_promotion(change);
     calendar
         .wait(context.now)
         .filter(|_| waits)

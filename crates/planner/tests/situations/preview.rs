@@ -148,6 +148,19 @@ fn predicts_delete_first(#[case] hosts: usize, #[case] policy: CapacityPolicy) {
     assert_happens(&mut world, &[preview]);
 }
 
+#[rstest]
+#[case::size(|spec: &mut GuestClusterSpec| spec.workers[0].machine.cpu = 2, true)]
+#[case::rename(|spec: &mut GuestClusterSpec| spec.workers[1].name.push('2'), true)]
+#[case::growth(|spec: &mut GuestClusterSpec| spec.workers[1].replicas = 2, false)]
+fn names_the_freeze_that_an_edit_waits_for(#[case] edit: Edit, #[case] waits: bool) {
+    let mut world = settled(guest());
+    world.step(guestcluster_simulator::world::Step::CloseWindow(true));
+    for preview in apply(&mut world, edit) {
+        let is_named = preview.notes.iter().any(|note| note.contains("is frozen"));
+        assert_eq!(is_named, waits, "{:?}", preview.notes);
+    }
+}
+
 #[test]
 fn predicts_blocked_rollout() {
     let mut world = settled(guest());
