@@ -94,18 +94,29 @@
         variables.old.?status.?restore.?phase.orValue('') in ['CleaningUp', 'Completed'] &&
         variables.old.status.restore.request.id >= variables.old.spec.?restore.?id.orValue(0) ? '' :
         string({{ include "operator.celString" "variables.old.spec.?restore.?revertPatch" }})
+    - name: removed
+      expression: variables.old.spec.workers.map(pool, string(pool.name)).filter(name, !(name in variables.after))
+    # While a rename waits, its old pool still runs, and its new one does not exist.
+    - name: waiting
+      expression: >-
+        variables.old.?status.?revision.?waiting.orValue([]).map(path, string(path)).filter(path,
+        path.startsWith('workers[') && path.endsWith(']')).map(path, path.substring(8, size(path) - 1))
     - name: omitted
       expression: >-
-        variables.old.spec.workers.map(pool, string(pool.name)).filter(name, !(name in variables.after) &&
+        variables.removed.filter(name, !(name in variables.waiting) &&
         variables.before[name] + variables.machines[?name].orValue(0) > 0 &&
-        !(variables.revert.contains('"workers":') && !variables.revert.contains('"name":"' + name + '"')))
+        !(variables.revert.contains('"workers":') && !variables.revert.contains('"name":"' + name + '"'))) +
+        variables.waiting.filter(name, size(variables.removed) > 0 && !(name in variables.after) &&
+        variables.machines[?name].orValue(0) > 0)
     - name: added
-      expression: variables.after.filter(name, !(name in variables.before)).map(name, variables.after[name])
+      expression: >-
+        variables.after.filter(name, (!(name in variables.before) || name in variables.waiting) &&
+        !(name in variables.waiting && variables.machines[?name].orValue(0) > 0)).map(name, variables.after[name])
     - name: scaled
       expression: >-
         variables.old.?status.?workers.orValue([]).transformMapEntry(i, pool, {string(pool.name): int(pool.?autoscaling.?replicas.orValue(0))})
     - name: sizes
-      expression: variables.omitted.map(name, [1, int(variables.before[name]), int(variables.scaled[?name].orValue(0))].max())
+      expression: variables.omitted.map(name, [1, int(variables.before[?name].orValue(variables.machines[?name].orValue(0))), int(variables.scaled[?name].orValue(0))].max())
   validations:
     # In a rename, each omitted pool has a new one of its own that is at least as large.
     - expression: >-
@@ -114,7 +125,7 @@
       messageExpression: >-
         "this edit omits pool " + variables.omitted.join(", ") + " of a protected guest, which deletes its machines with " +
         "all their disks. List it in spec.workers. To remove it, first set replicas: 0 without autoscaling, and wait " +
-        "until its machines are gone. To rename it, add a pool of at least its size in the same edit"
+        "until its machines are gone, which an edit that waits postpones. To rename it, add a pool of at least its size in the same edit"
 {{- end }}
 
 {{- $guests := dict "apiVersion" "guestcluster.dev/v1alpha1" "kind" "GuestCluster" }}

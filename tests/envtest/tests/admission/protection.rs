@@ -37,6 +37,11 @@ ok | workers: [a=1] | | workers: [], deletion: {protected: false}
 ok | workers: [a=1] | | workers: [a=0]
 ok | workers: [a=1, b=0] | workers: [a=1, b=0] | workers: [a=1]
 omits pool b of | workers: [a=1, b=0] | workers: [a=1, b=2] | workers: [a=1]
+omits pool a of | workers: [b=0] | RENAMING | workers: []
+omits pool a of | workers: [b=2] | RENAMING | workers: [c=1]
+ok | workers: [b=2] | RENAMING | workers: [c=2]
+ok | workers: [b=2] | RENAMING | workers: [a=2]
+ok | workers: [b=2] | RENAMING | workers: [b=3]
 ok | workers: [a=3] | workers: [a=4] | workers: [b=3]
 ok | workers: [a=3, b=1] | | workers: [c=1, d=3]
 omits pool a of | workers: [a=3] | | workers: [gpu=1]
@@ -49,11 +54,14 @@ ok | workers: [a=1, b=1], REVERTIBLE | | workers: [a=1], restore: null
 omits pool a of | workers: [a=1, b=1], REVERTIBLE | | workers: [b=1]
 omits pool b of | workers: [a=1, b=1], REVERTIBLE | restore: {phase: Completed, version: v1.36.3, request: {id: 1, machine: m}} | workers: [a=1]";
 
+const RENAMING: &str = "workers: [a=2], revision: {waiting: ['workers[b]', 'workers[a]']}";
 const REVERTIBLE: &str =
     r#"restore: {id: 1, machine: m, revertPatch: '{"spec":{"workers":[{"name":"a"}]}}'}"#;
 
 fn parse(cell: &str) -> Value {
-    let text = cell.replace("REVERTIBLE", REVERTIBLE);
+    let text = cell
+        .replace("REVERTIBLE", REVERTIBLE)
+        .replace("RENAMING", RENAMING);
     let mut value: Value = serde_saphyr::from_str(&format!("{{{text}}}")).unwrap();
     let pools = value.get_mut("workers").and_then(Value::as_array_mut);
     for pool in pools.into_iter().flatten() {
