@@ -108,9 +108,11 @@
 - cases: ["workers[].name*Beside(Scale", "workers[].name*Beside(RejectedEdit"]
   lines: [prod-a-N, prod-general-N, "machines is prod-a-1,prod-cp-1, expected prod-a-1,prod-a-2,"]
 
-# A group is not bound while the issuer that it is meant for waits.
-- cases: [oidc.issuerURL*Beside(RemoveGroup]
-  lines: ["undone: guest ClusterRoleBinding//guestcluster:groups:"]
+# A group is not bound while the sign-in settings that it is meant for wait.
+- cases: [controlPlane.oidc.*Beside(RemoveGroup]
+  lines:
+    - "undone: guest ClusterRoleBinding//guestcluster:groups:"
+    - "undone: status/addons/builtin.group-bindings is nothing"
 
 # The class applies at once, and rejects an invalid spec before the planner sees it.
 - cases: [classRef*Beside(InvalidSpec]

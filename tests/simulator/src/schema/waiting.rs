@@ -139,7 +139,10 @@ fn play(world: &mut World, operation: Operation) -> Vec<Stage> {
 /// waits, so its twin gets an unrelated one.
 fn expecting(twin: &World, operation: Operation) -> World {
     let mut world = twin.clone();
-    if matches!(operation, Operation::ScaleDown | Operation::EndAutoscaling) {
+    if matches!(
+        operation,
+        Operation::ScaleDown | Operation::EndAutoscaling | Operation::FleetRollout
+    ) {
         world.edit(|guest| {
             let flags = &mut guest.spec.control_plane.scheduler.extra_args;
             flags.insert("vmodule".to_owned(), "twin=2".to_owned());

@@ -132,8 +132,11 @@ impl World {
         match feature {
             Feature::Service => self.expose(is_on),
             Feature::ClassLabel => {
-                let worker = is_on.then(|| json!({ "labels": { "revised": "true" } }));
-                return self.roll_out(json!({}), json!(worker));
+                let class = json!(self.class.as_ref().map(|class| &class.spec));
+                let mut worker = class["workerTemplate"].clone();
+                let label = json!({ "labels": { "revised": is_on.then_some("true") } });
+                json_patch::merge(&mut worker, &label);
+                return self.roll_out(class["template"].clone(), worker);
             }
             Feature::LocalVolume => return self.switch_local_claim(is_on),
             // The image is the class's then.
