@@ -82,7 +82,13 @@ pub fn run_slow(project: &Project, names: &[String], log: &File) -> Result<Tally
 /// Runs the planner's random histories for about ten minutes on two cores.
 pub fn run_histories(project: &Project, log: &File) -> Result<Tally> {
     let mut tests = project.cargo();
-    tests.args(TEST).args(["--test", "planner", "invariants::"]);
+    tests.args(TEST).args([
+        "--test",
+        "planner",
+        "--",
+        "invariants::",
+        "edit_histories::",
+    ]);
     tests.env("PROPTEST_CASES", "1280").env(SEED, fresh_seed());
     process::follow_tests(&mut tests, Some(log))
 }

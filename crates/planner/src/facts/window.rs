@@ -155,7 +155,10 @@ fn workers_need_upgrade(context: &Context<'_>) -> bool {
         let mut machines = context
             .active_machines(names::CONTROL_PLANE_POOL)
             .into_iter();
-        machines.any(|m| context.matches_template(m) == Some(true))
+        // Without a stored revision, an upgrade is in force before any window has opened.
+        let mut revision = context.previous.revision.iter();
+        revision.any(|own| own.since.is_some() && !own.lost)
+            || machines.any(|m| context.matches_template(m) == Some(true))
     };
     let needs_worker = |pool: &Pool| {
         let machines = context.active_machines(&pool.name);

@@ -4,7 +4,7 @@ use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::spec::{GuestClusterSpec, RotationStep};
 use guestcluster_simulator::pairs::settle;
 use guestcluster_simulator::world::Step::CloseWindow;
-use guestcluster_simulator::world::{Step, World};
+use guestcluster_simulator::world::{Fault, ReconcileFault, Step, World};
 use rstest::rstest;
 use serde_json::{Value, from_value, json};
 
@@ -85,6 +85,18 @@ fn growth_applies_at_once_and_is_not_stored() {
 }
 
 #[test]
+fn pool_grows_although_the_window_closed_right_after_a_promotion() {
+    let mut world = frozen();
+    edit(&mut world, |spec| "v1.36.4".clone_into(&mut spec.version));
+    world.step(CloseWindow(false));
+    world.reconcile(ReconcileFault::None);
+    play(&mut world, &[CloseWindow(true)]);
+    assert_eq!(world.status().revision.unwrap().waiting, [""; 0]);
+    edit(&mut world, |spec| spec.workers[0].replicas = 3);
+    assert_eq!(world.usable_workers(), 3);
+}
+
+#[test]
 fn drain_timeout_does_not_wait() {
     let mut world = frozen();
     edit(&mut world, |spec| {
@@ -108,14 +120,14 @@ fn revert_brings_back_a_deleted_worker() {
     });
     play(&mut world, &[CloseWindow(false)]);
     let good = world.cluster().unwrap().spec.workers.clone();
-    world.set(guestcluster_simulator::world::Fault::ClonesHang, true);
+    world.set(Fault::ClonesHang, true);
     edit(&mut world, |spec| spec.workers[0].machine.cpu = 2);
     assert_eq!(world.usable_workers(), 0);
     play(&mut world, &[CloseWindow(true)]);
     let bad = world.cluster().unwrap().spec.workers.clone();
     edit(&mut world, |spec| spec.workers = good);
     assert_eq!(world.status().revision.unwrap().waiting, [""; 0]);
-    world.set(guestcluster_simulator::world::Fault::ClonesHang, false);
+    world.set(Fault::ClonesHang, false);
     settle(&mut world);
     assert!(world.is_ready() && world.is_up_to_date());
 
