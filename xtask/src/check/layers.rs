@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn allows_testkit_only_as_dev_dependency() {
+    fn allows_simulator_only_as_dev_dependency() {
         let tested = package(
             "guestcluster-runtime",
             &[("guestcluster-simulator", Some("dev"))],
