@@ -139,6 +139,12 @@ spec:
       messageExpression: >-
         'this edit shrinks pool ' + {{ include "operator.celNames" "variables.shrunk" }} +
         ', which deletes machines with any data disks that they have'
+    - expression: >-
+        size(variables.status.?revision.?waiting.orValue([])) == 0 ||
+        variables.kept.all(name, variables.newSizes[name] >= variables.oldSizes[name])
+      message: >-
+        an earlier edit waits, and until it is rolled out or reverted, no pool shrinks below its running size. See the
+        UpToDate condition
     - expression: size(variables.elastic) == 0
       messageExpression: >-
         'this edit autoscales pool ' + {{ include "operator.celNames" "variables.elastic" }} +

@@ -86,9 +86,9 @@ async fn edits_that_destroy_data_get_a_warning() {
         ));
     }
     let admin = &cluster.admin();
-    let draining_hosts = edited(store(admin, &running("g")).await, "workers: []");
+    let emptied = edited(store(admin, &running("g")).await, "workers: []");
     eventually("removes pool", async || {
-        Err(try_edit(admin, &draining_hosts).await.1.concat())
+        Err(try_edit(admin, &emptied).await.1.concat())
     })
     .await;
 

@@ -40,7 +40,7 @@ pub(super) fn check(input: &Input<'_>, verdict: &mut Verdict) {
 }
 
 /// Formats `host:port`, with an IPv6 address in brackets and in its canonical form.
-fn ca(host: &str, port: impl std::fmt::Display) -> String {
+fn authority(host: &str, port: impl std::fmt::Display) -> String {
     match host.trim_matches(['[', ']']).parse() {
         Ok(IpAddr::V6(address)) => format!("[{address}]:{port}"),
         Ok(IpAddr::V4(_)) | Err(_) => format!("{host}:{port}"),
@@ -50,16 +50,16 @@ fn ca(host: &str, port: impl std::fmt::Display) -> String {
 /// A recreated Service has a new address. A user-managed endpoint in front of it is fine if the
 /// guest is reachable there.
 fn address(input: &Input<'_>, service: &Value, host: &str, port: i32, verdict: &mut Verdict) {
-    let endpoint = ca(host, port);
+    let endpoint = authority(host, port);
     if addresses(service)
         .iter()
-        .any(|address| ca(address, port) == endpoint)
+        .any(|address| authority(address, port) == endpoint)
     {
         return;
     }
     let probed = input.observed.guest.known();
     let probed = probed.and_then(|guest| guest.server.rsplit_once(':'));
-    let is_reachable = probed.is_some_and(|(host, port)| ca(host, port) == endpoint);
+    let is_reachable = probed.is_some_and(|(host, port)| authority(host, port) == endpoint);
     let problem = format!(
         "endpoint {endpoint} is not among its addresses ({})",
         addresses(service).join(", ")
