@@ -1360,6 +1360,8 @@ spec:
     messageExpression: "'this edit removes pool ' + variables.removed.transformList(i, name, i <= 5, i < 5 ? string(name) : 'and ' + string(size(variables.removed) - 5) + ' more').join(', ') + ', which deletes the machines with all their disks. To keep a pool, list it in spec.workers'"
   - expression: size(variables.shrunk) == 0
     messageExpression: "'this edit shrinks pool ' + variables.shrunk.transformList(i, name, i <= 5, i < 5 ? string(name) : 'and ' + string(size(variables.shrunk) - 5) + ' more').join(', ') + ', which deletes machines with any data disks that they have'"
+  - expression: size(variables.status.?revision.?waiting.orValue([])) == 0 || variables.kept.all(name, variables.newSizes[name] >= variables.oldSizes[name])
+    message: an earlier edit waits, and until it is rolled out or reverted, no pool shrinks below its running size. See the UpToDate condition
   - expression: size(variables.elastic) == 0
     messageExpression: "'this edit autoscales pool ' + variables.elastic.transformList(i, name, i <= 5, i < 5 ? string(name) : 'and ' + string(size(variables.elastic) - 5) + ' more').join(', ') + ', so unneeded machines are deleted with any data disks that they have'"
   - expression: size(variables.replaced) == 0
@@ -2304,7 +2306,7 @@ spec:
       - guestclusters
   validations:
   - expression: variables.sizes.all(least, size(variables.added.filter(n, n >= least)) >= size(variables.sizes.filter(n, n >= least)))
-    messageExpression: "\"this edit omits pool \" + variables.omitted.join(\", \") + \" of a protected guest, which deletes its machines with \" + \"all their disks. List it in spec.workers. To remove it, first set replicas: 0 without autoscaling, and wait \" + \"until its machines are gone. To rename it, add a pool of at least its size in the same edit\""
+    messageExpression: "\"this edit omits pool \" + variables.omitted.join(\", \") + \" of a protected guest, which deletes its machines with \" + \"all their disks. List it in spec.workers. To remove it, first set replicas: 0 without autoscaling, and wait \" + \"until its machines are gone, which an edit that waits postpones. To rename it, add a pool of at least its size in the same edit\""
     reason: Forbidden
   variables:
   - expression: dyn(oldObject)
@@ -2317,13 +2319,17 @@ spec:
     name: after
   - expression: "variables.old.?status.?restore.?phase.orValue('') in ['CleaningUp', 'Completed'] && variables.old.status.restore.request.id >= variables.old.spec.?restore.?id.orValue(0) ? '' : string(optional.ofNonZeroValue(variables.old.spec.?restore.?revertPatch.orValue('')).orValue(''))"
     name: revert
-  - expression: variables.old.spec.workers.map(pool, string(pool.name)).filter(name, !(name in variables.after) && variables.before[name] + variables.machines[?name].orValue(0) > 0 && !(variables.revert.contains('"workers":') && !variables.revert.contains('"name":"' + name + '"')))
+  - expression: variables.old.spec.workers.map(pool, string(pool.name)).filter(name, !(name in variables.after))
+    name: removed
+  - expression: variables.old.?status.?revision.?waiting.orValue([]).map(path, string(path)).filter(path, path.startsWith('workers[') && path.endsWith(']')).map(path, path.substring(8, size(path) - 1))
+    name: waiting
+  - expression: variables.removed.filter(name, !(name in variables.waiting) && variables.before[name] + variables.machines[?name].orValue(0) > 0 && !(variables.revert.contains('"workers":') && !variables.revert.contains('"name":"' + name + '"'))) + variables.waiting.filter(name, size(variables.removed) > 0 && !(name in variables.after) && variables.machines[?name].orValue(0) > 0)
     name: omitted
-  - expression: variables.after.filter(name, !(name in variables.before)).map(name, variables.after[name])
+  - expression: variables.after.filter(name, (!(name in variables.before) || name in variables.waiting) && !(name in variables.waiting && variables.machines[?name].orValue(0) > 0)).map(name, variables.after[name])
     name: added
   - expression: "variables.old.?status.?workers.orValue([]).transformMapEntry(i, pool, {string(pool.name): int(pool.?autoscaling.?replicas.orValue(0))})"
     name: scaled
-  - expression: variables.omitted.map(name, [1, int(variables.before[name]), int(variables.scaled[?name].orValue(0))].max())
+  - expression: variables.omitted.map(name, [1, int(variables.before[?name].orValue(variables.machines[?name].orValue(0))), int(variables.scaled[?name].orValue(0))].max())
     name: sizes
 ---
 apiVersion: admissionregistration.k8s.io/v1
