@@ -110,6 +110,29 @@ impl Write {
     }
 }
 
+fn denials(requests: &[Write]) -> Vec<String> {
+    let denial = |(index, write): (usize, &Write)| {
+        let message = &write.response_status.as_ref()?.message;
+        // The log has no message for a request that asks only for metadata. A role or a policy would
+        // deny the retry too.
+        let succeeds = |retry: &Write| {
+            retry.code() < 300
+                && retry.line() == write.line()
+                && retry
+                    .timestamp()
+                    .duration_since(write.timestamp())
+                    .as_secs()
+                    < 60
+        };
+        let is_unknown_owner = message.contains(UNKNOWN_OWNER_KIND)
+            || (message.is_empty()
+                && write.code() == 403
+                && requests[index..].iter().any(succeeds));
+        (write.code() == 403 && !is_unknown_owner).then(|| format!("{}: {message}", write.line()))
+    };
+    requests.iter().enumerate().filter_map(denial).collect()
+}
+
 /// A position in the audit log.
 #[derive(Clone, Copy, Debug)]
 pub struct Mark {
@@ -162,12 +185,7 @@ impl Mark {
 
     /// Describes the operator's writes that a role or a policy denied, each with the reason.
     pub fn denied(self, env: &TestEnv) -> anyhow::Result<Vec<String>> {
-        let denial = |write: &Write| {
-            let message = &write.response_status.as_ref()?.message;
-            (write.code() == 403 && !message.contains(UNKNOWN_OWNER_KIND))
-                .then(|| format!("{}: {message}", write.line()))
-        };
-        Ok(self.requests(env)?.iter().filter_map(denial).collect())
+        Ok(denials(&self.requests(env)?))
     }
 
     /// Returns the operator's writes, including failed ones.
@@ -191,5 +209,30 @@ impl Mark {
             }
         }
         Ok(writes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::{Write, denials};
+
+    fn patch(second: u32, code: u16) -> Write {
+        let write = json!({
+            "verb": "patch", "user": { "username": "operator" }, "responseStatus": { "code": code },
+            "objectRef": { "resource": "networkpolicies", "namespace": "n", "name": "a" },
+            "requestReceivedTimestamp": format!("2027-01-01T00:00:{second:02}Z"),
+        });
+        from_value(write).unwrap()
+    }
+
+    #[test]
+    fn refusal_without_a_message_counts_unless_its_retry_succeeds() {
+        assert_eq!(denials(&[patch(0, 403), patch(30, 201)]), [""; 0]);
+        assert_eq!(
+            denials(&[patch(0, 200), patch(1, 403), patch(30, 403)]).len(),
+            2
+        );
     }
 }
