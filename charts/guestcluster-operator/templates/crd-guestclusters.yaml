@@ -3946,7 +3946,7 @@ spec:
                 nullable: true
                 type: string
               pinnedRelease:
-                description: The version and named images of new machines, as JSON, if the guest has a window or a freeze.
+                description: Written by releases up to 0.3.0, and removed once `revision` is stored.
                 maxLength: 32768
                 nullable: true
                 type: string
@@ -4199,6 +4199,9 @@ spec:
                 description: The spec that the guest runs, once it has been initialised.
                 nullable: true
                 properties:
+                  changesSignIn:
+                    description: An API server still has the earlier sign-in settings, so no further group is bound.
+                    type: boolean
                   lost:
                     description: The machines' own revision is not stored, so an edit has taken its place early.
                     type: boolean
@@ -4218,8 +4221,20 @@ spec:
                     maxLength: 262144
                     nullable: true
                     type: string
+                  storedIn:
+                    description: The ControllerRevision that holds that spec, if it exceeds 128 KiB.
+                    maxLength: 32768
+                    nullable: true
+                    type: string
                   waiting:
                     description: The fields whose edits wait. The `UpToDate` condition says for what.
+                    items:
+                      maxLength: 32768
+                      type: string
+                    maxItems: 10000
+                    type: array
+                  withdrawn:
+                    description: The access that this spec has withdrawn, and that works until older machines are replaced.
                     items:
                       maxLength: 32768
                       type: string

@@ -145,6 +145,14 @@ spec:
       message: >-
         an earlier edit waits, and until it is rolled out or reverted, no pool shrinks below its running size. See the
         UpToDate condition
+    # CEL has no clock, so it cannot tell whether the window is open.
+    - expression: >-
+        (size(variables.new.?maintenance.?windows.orValue([])) == 0 && !variables.new.?maintenance.?frozenUntil.hasValue() &&
+        !variables.status.?class.?effectiveSpec.orValue('').matches('"(windows|frozenUntil)":')) ||
+        variables.kept.all(name, variables.oldInputs[name] == variables.newInputs[name])
+      message: >-
+        this edit replaces machines, so it waits while the maintenance window is closed or a freeze lasts, and later
+        edits of the control plane and pools wait with it. See the UpToDate condition
     - expression: size(variables.elastic) == 0
       messageExpression: >-
         'this edit autoscales pool ' + {{ include "operator.celNames" "variables.elastic" }} +

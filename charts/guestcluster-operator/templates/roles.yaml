@@ -138,6 +138,10 @@ rules:
   - apiGroups: ["apps"]
     resources: ["deployments"]
     verbs: ["get", "list", "watch", "create", "patch", "delete"]
+  # keep each guest's last revisions
+  - apiGroups: ["apps"]
+    resources: ["controllerrevisions"]
+    verbs: ["list", "watch", "create", "patch", "delete"]
   # hold a fleet rollout while the hosts' CNI or CSI is updated
   - apiGroups: ["apps"]
     resources: ["daemonsets"]

@@ -241,6 +241,12 @@ pub const RULES: &[Rule] = &[
     ),
     rule(
         "apps",
+        &["controllerrevisions"],
+        &["list", "watch", "create", "patch", "delete"],
+        "keep each guest's last revisions",
+    ),
+    rule(
+        "apps",
         &["daemonsets"],
         &["get"],
         "hold a fleet rollout while the hosts' CNI or CSI is updated",

@@ -30,23 +30,4 @@ impl Request {
             Self::Restart => Activity::Restart,
         }
     }
-
-    /// Returns the value that makes the request now. A request with any other is spent.
-    pub fn value<'a>(
-        self,
-        cluster: &'a crate::spec::GuestCluster,
-        machine: &str,
-    ) -> Option<&'a String> {
-        let status = cluster.status.as_ref()?;
-        let workers = status.workers.iter().flat_map(|pool| &pool.machines);
-        let mut machines = workers.chain(&status.control_plane.machines);
-        let machine = machines.find(|m| m.name == machine)?;
-        match self {
-            Self::Replace => status
-                .original_uid
-                .as_ref()
-                .or(cluster.metadata.uid.as_ref()),
-            Self::Restart => machine.instance.as_ref().or(machine.boot_instance.as_ref()),
-        }
-    }
 }

@@ -110,25 +110,6 @@ impl Edit {
     }
 }
 
-impl crate::spec::GuestCluster {
-    /// Returns the state of the edit that `spec.restore.revertPatch` reverts.
-    pub fn restore_edit(&self) -> Edit {
-        let request = self
-            .spec
-            .restore
-            .as_ref()
-            .filter(|request| request.revert_patch.is_some());
-        let last = self
-            .status
-            .as_ref()
-            .and_then(|status| status.restore.as_ref());
-        // The class may have rejected the revert.
-        let saved = || Some(self.class()?.before_restore.as_ref()?.id);
-        let id = request.map(|request| request.id).or_else(saved);
-        id.map_or(Edit::None, |id| Edit::of(id, last))
-    }
-}
-
 /// The current or last restore.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]

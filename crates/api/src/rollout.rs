@@ -8,13 +8,13 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use kube::Resource;
 use kube::{CustomResource, KubeSchema, ResourceExt};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::backup::{CRON_MESSAGE, CRON_RULE};
 use crate::class::REVISION;
-use crate::spec::GuestCluster;
 use crate::spec::schema::OBJECT_NAME;
 
 /// Moves the guests of a class to its current revision: canaries first, then waves.
@@ -116,7 +116,7 @@ pub struct GuestSelector {
 
 impl GuestSelector {
     /// Returns whether the guest is selected.
-    pub fn matches(&self, guest: &GuestCluster) -> bool {
+    pub fn matches(&self, guest: &impl Resource) -> bool {
         self.match_labels
             .iter()
             .all(|(key, value)| guest.labels().get(key) == Some(value))
@@ -129,7 +129,7 @@ impl GuestSelector {
 }
 
 /// Returns `NAMESPACE/NAME`.
-pub fn qualified_name(guest: &GuestCluster) -> String {
+pub fn qualified_name(guest: &impl Resource) -> String {
     format!(
         "{}/{}",
         guest.namespace().unwrap_or_default(),

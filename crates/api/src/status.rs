@@ -1,10 +1,5 @@
 //! The GuestCluster status.
 
-#![allow(
-    dead_code,
-    reason = "KubeSchema copies the struct, and reads no skipped field"
-)]
-
 mod newer_settings;
 mod revision;
 
@@ -16,7 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use newer_settings::NewerSettings;
-pub use revision::{Revision, Specs};
+pub use revision::Revision;
 
 /// Observed state of the GuestCluster.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
@@ -62,18 +57,12 @@ pub struct GuestClusterStatus {
     /// The spec that the guest runs, once it has been initialised.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Box<Revision>>,
-    /// Set while `spec` has been replaced with the help of that revision.
-    #[serde(skip)]
-    pub specs: Option<std::sync::Arc<Specs>>,
     /// The current or last restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<crate::restore::RestoreStatus>,
     /// Digest of the effective spec, without the edit of a restore that has not completed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spec_digest: Option<String>,
-    /// The spec with the edit of a restore, while the one from before has taken its place.
-    #[serde(skip)]
-    pub edited_spec: Option<std::sync::Arc<crate::spec::GuestClusterSpec>>,
     /// For a hibernated guest: when it must run again, so that its certificates are renewed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resume_by: Option<Time>,
@@ -125,7 +114,7 @@ pub struct GuestClusterStatus {
     /// The baked image that the guest moves to, once every pool can clone it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_node_image: Option<Box<NodeImageStatus>>,
-    /// The version and named images of new machines, as JSON, if the guest has a window or a freeze.
+    /// Written by releases up to 0.3.0, and removed once `revision` is stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pinned_release: Option<String>,
     /// When the oldest baked image that a machine runs was made.

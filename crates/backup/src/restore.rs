@@ -4,6 +4,7 @@
 mod tests;
 mod upload;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
@@ -18,6 +19,7 @@ use guestcluster_api::names;
 use guestcluster_api::release::Release;
 use guestcluster_api::restore::SnapshotTask;
 use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::spec::GuestClusterSpec;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::server::WebPkiClientVerifier;
@@ -48,15 +50,18 @@ pub fn key_digest(key: &[u8]) -> String {
     STANDARD.encode(ring::digest::digest(&ring::digest::SHA256, key))
 }
 
-/// Returns the GuestCluster in a backup, with its effective spec.
+/// Returns the GuestCluster in a backup.
 pub fn saved_cluster(header: &Header) -> Result<GuestCluster, Error> {
     let saved = header
         .object("GuestCluster", &header.manifest.cluster)
         .cloned();
-    let mut cluster: GuestCluster = serde_json::from_value(saved.unwrap_or_default())
-        .map_err(|error| Error::Damaged(format!("its GuestCluster is invalid: {error}")))?;
-    cluster.apply_class();
-    Ok(cluster)
+    serde_json::from_value(saved.unwrap_or_default())
+        .map_err(|error| Error::Damaged(format!("its GuestCluster is invalid: {error}")))
+}
+
+/// Returns the effective spec in a backup.
+fn saved_spec(saved: &GuestCluster) -> Cow<'_, GuestClusterSpec> {
+    saved.effective_spec().unwrap_or(Cow::Borrowed(&saved.spec))
 }
 
 /// Returns the highest ordinal that each pool has used.
@@ -123,7 +128,8 @@ fn commit(snapshot: &File, revision: i64, dir: &Path) -> io::Result<()> {
 /// Checks that the backup belongs to the guest and fits its spec.
 fn check(header: &Header, task: &SnapshotTask, digests: &KeyDigests) -> Result<(), String> {
     let encryption = names::secrets::encryption(&header.manifest.cluster);
-    let is_unencrypted = saved_cluster(header).is_ok_and(|saved| !saved.spec.encrypts_at_rest());
+    let is_unencrypted =
+        saved_cluster(header).is_ok_and(|saved| !saved_spec(&saved).encrypts_at_rest());
     // First, so that no message describes another guest.
     for (secret, keys) in digests {
         // The guest got this key when it was recreated, and still reads unencrypted data.
@@ -154,15 +160,16 @@ fn check(header: &Header, task: &SnapshotTask, digests: &KeyDigests) -> Result<(
         ));
     }
     let saved = saved_cluster(header).map_err(|error| error.to_string())?;
-    if saved.spec.encrypts_at_rest() && !digests.contains_key(&encryption) {
-        let field = if saved.spec.security.hardened {
+    let spec = saved_spec(&saved);
+    if spec.encrypts_at_rest() && !digests.contains_key(&encryption) {
+        let field = if spec.security.hardened {
             "security.hardened"
         } else {
             "controlPlane.encryptionAtRest"
         };
         return Err(format!("the backup needs spec.{field}: true"));
     }
-    let spec = json!(saved.spec);
+    let spec = json!(spec);
     for (path, value) in &task.spec {
         let saved = path.split('.').fold(&spec, |value, key| &value[key]);
         if saved != value {

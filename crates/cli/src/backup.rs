@@ -9,7 +9,7 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::{Args, Subcommand};
 use guestcluster_api::backup::{BackupPhase, GuestClusterBackup, GuestClusterBackupSpec};
 use guestcluster_api::spec::GuestCluster;
-use guestcluster_planner::model::desired::InForce;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::error::is_absent;
 use kube::api::PostParams;
 use kube::{Api, ResourceExt};
@@ -88,7 +88,7 @@ pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<(
                 .get_opt(&request.cluster)
                 .await?;
             let guest = guest.with_context(|| missing("GuestCluster", &request.cluster))?;
-            create(&backups, &InForce::new(guest), request).await?;
+            create(&backups, &ResolvedGuest::new(guest), request).await?;
         }
         Command::List { cluster, output } => {
             let mut all = list(backups, None).await.map_err(explain_list)?;
@@ -142,16 +142,16 @@ fn explain_list(error: kube::Error) -> anyhow::Error {
 
 async fn create(
     api: &Api<GuestClusterBackup>,
-    guest: &GuestCluster,
+    guest: &ResolvedGuest,
     request: &Create,
 ) -> anyhow::Result<()> {
     let cluster = &request.cluster;
     ensure!(
-        guest.spec.backup.is_some(),
+        guest.running.backup.is_some(),
         "GuestCluster {cluster} has no backup destination: set spec.backup"
     );
     ensure!(
-        !guest.spec.paused,
+        !guest.running.paused,
         "GuestCluster {cluster} is paused: set spec.paused to false"
     );
     let mut backup = named_by_server(cluster, &format!("{cluster}-manual-"));

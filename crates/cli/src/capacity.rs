@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result};
 use clap::Args;
 use guestcluster_operator::snapshot::Snapshot;
-use guestcluster_planner::model::desired::{Desired, InForce, Settings};
+use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_runtime::store::NamespacedName;
 use kube::{Api, Client};
 
@@ -15,6 +15,7 @@ use crate::connection::{Connection, list, server_error};
 use crate::guests::{self, if_permitted, object_name};
 use crate::manifests;
 use crate::output::Format;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use report::{Guest, Report};
 
 /// Show where the hosts' CPU and memory go, and how many more of a guest fit.
@@ -56,9 +57,9 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
     report.hosts = snapshot.as_ref().map(report::hosts);
     let is_named = options.name.is_some() || !options.filename.is_empty();
     for cluster in &clusters {
-        let desired = Desired::parse(cluster, &Settings::default());
+        let desired = Desired::of(cluster, &Settings::default());
         match desired
-            .with_context(|| format!("GuestCluster {} is invalid", NamespacedName::of(&**cluster)))
+            .with_context(|| format!("GuestCluster {} is invalid", NamespacedName::of(cluster)))
         {
             Ok(mut desired) => {
                 let snapshot = snapshot.as_ref().filter(|_| is_named);
@@ -79,7 +80,7 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
     options.output.print(&report, Report::text)
 }
 
-async fn select(client: &Client, namespace: &str, options: &Options) -> Result<Vec<InForce>> {
+async fn select(client: &Client, namespace: &str, options: &Options) -> Result<Vec<ResolvedGuest>> {
     if let Some(name) = &options.name {
         return Ok(vec![guests::get(client, namespace, name).await?]);
     }
@@ -90,7 +91,7 @@ async fn select(client: &Client, namespace: &str, options: &Options) -> Result<V
             Api::namespaced(client.clone(), namespace)
         };
         let clusters = list(api, None).await.map_err(server_error)?;
-        return Ok(clusters.into_iter().map(InForce::new).collect());
+        return Ok(clusters.into_iter().map(ResolvedGuest::new).collect());
     }
     let mut clusters = Vec::new();
     for (key, manifest) in

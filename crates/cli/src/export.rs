@@ -1,13 +1,14 @@
 //! `kubectl guestcluster export`: converts a GuestCluster to Cluster API manifests.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail};
 use clap::{Args, ValueEnum};
 use guestcluster_api::names;
 use guestcluster_api::spec::{EndpointType, GuestCluster};
 use guestcluster_cluster_api::export::{self, ApiVersion, Export, Handling};
-use guestcluster_planner::model::desired::InForce;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::error::is_absent;
 use guestcluster_runtime::store::NamespacedName;
 use k8s_openapi::api::core::v1::{Secret, Service};
@@ -141,7 +142,11 @@ async fn from_cluster(
     if let Some(status) = &mut cluster.status {
         status.revision = None;
     }
-    let mut cluster = InForce::new(cluster).into_template();
+    cluster.spec = Arc::unwrap_or_clone(ResolvedGuest::new(cluster.clone()).running);
+    // The spec is merged with its class now.
+    if let Some(status) = &mut cluster.status {
+        status.class = None;
+    }
     release_adopted_endpoint(&Api::namespaced(client.clone(), namespace), &mut cluster).await;
     let cas = if options.with_pki {
         Some(ca_secrets(client, namespace, name).await?)
@@ -307,9 +312,11 @@ mod tests {
                 .extra_args
                 .contains_key("v")
         };
-        assert!(!has_edit(&InForce::new(
-            serde_json::from_value(stored.clone()).unwrap()
-        )));
+        assert!(!has_edit(&{
+            let mut own: GuestCluster = serde_json::from_value(stored.clone()).unwrap();
+            own.spec = (*ResolvedGuest::new(own.clone()).running).clone();
+            own
+        }));
         let (client, _) = fake::client(move |_| (StatusCode::OK, stored.clone()));
         let options = options(&["prod", "--to-namespace", "capi"]);
         let read = from_cluster(client, "tenant-a", &options, "prod").await;

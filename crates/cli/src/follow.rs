@@ -6,8 +6,7 @@ use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::operations::Activity;
-use guestcluster_api::spec::GuestCluster;
-use guestcluster_planner::model::desired::InForce;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
@@ -36,8 +35,8 @@ pub struct Target {
 /// A guest on which an edit would take effect.
 pub struct Guest {
     pub client: Client,
-    api: Api<GuestCluster>,
-    pub cluster: InForce,
+    api: Api<ResolvedGuest>,
+    pub cluster: ResolvedGuest,
     no_wait: bool,
 }
 
@@ -56,7 +55,7 @@ impl Target {
     }
 }
 
-pub fn condition(cluster: &GuestCluster, type_: ConditionType) -> Option<&Condition> {
+pub fn condition(cluster: &ResolvedGuest, type_: ConditionType) -> Option<&Condition> {
     cluster
         .status
         .as_ref()?
@@ -102,7 +101,7 @@ impl Guest {
     /// Prints each new line of `progress` until it reports the end.
     pub async fn poll(
         &self,
-        progress: impl Fn(&GuestCluster) -> Result<(String, bool)>,
+        progress: impl Fn(&ResolvedGuest) -> Result<(String, bool)>,
     ) -> Result<()> {
         let (mut shown, mut failures) = (String::new(), 0);
         if self.no_wait {
@@ -131,7 +130,7 @@ impl Guest {
 }
 
 fn progress(
-    cluster: &GuestCluster,
+    cluster: &ResolvedGuest,
     type_: ConditionType,
     is_done: impl Fn(&Condition) -> bool,
 ) -> Result<(String, bool)> {
@@ -177,6 +176,7 @@ fn progress(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use guestcluster_api::spec::GuestCluster;
 
     #[test]
     fn adds_the_cause_only_if_writes_are_rejected() {
@@ -191,7 +191,10 @@ mod tests {
                 GuestCluster::new("a", guestcluster_api::spec::GuestClusterSpec::default());
             let status = json!({ "conditions": conditions, "rejectedWrites": rejected });
             cluster.status = serde_json::from_value(status).unwrap();
-            let (line, _) = progress(&cluster, ConditionType::Hibernated, |_| false).unwrap();
+            let (line, _) = progress(&cluster.clone().into(), ConditionType::Hibernated, |_| {
+                false
+            })
+            .unwrap();
             assert_eq!(line, expected);
         }
     }

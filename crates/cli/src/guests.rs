@@ -2,11 +2,12 @@
 
 use anyhow::{Result, anyhow};
 use guestcluster_api::class::{AppliedClass, GuestClusterClass};
-use guestcluster_api::operations::{Activity, Mode, Signals};
+use guestcluster_api::operations::{Activity, Mode};
 use guestcluster_api::spec::GuestCluster;
+use guestcluster_operator::cache::revisions;
 use guestcluster_operator::snapshot::ListError;
 use guestcluster_planner::fleet::class;
-use guestcluster_planner::model::desired::InForce;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::{Api, Client, ResourceExt};
 use serde_json::json;
@@ -15,21 +16,40 @@ use crate::connection::{is_forbidden, server_error};
 use crate::manifests;
 
 /// Returns a GuestCluster with its spec in force.
-pub async fn get(client: &Client, namespace: &str, name: &str) -> Result<InForce> {
-    let api = Api::<GuestCluster>::namespaced(client.clone(), namespace);
-    let found = api.get_opt(name).await.map_err(server_error)?;
-    let cluster = found
-        .ok_or_else(|| anyhow!("GuestCluster {name} does not exist in namespace {namespace}"))?;
-    Ok(InForce::new(cluster))
+pub async fn get(client: &Client, namespace: &str, name: &str) -> Result<ResolvedGuest> {
+    find(client, namespace, name)
+        .await?
+        .ok_or_else(|| anyhow!("GuestCluster {name} does not exist in namespace {namespace}"))
+}
+
+/// Like [`get`], for one that may not exist.
+pub async fn find(client: &Client, namespace: &str, name: &str) -> Result<Option<ResolvedGuest>> {
+    let api = Api::<ResolvedGuest>::namespaced(client.clone(), namespace);
+    match api.get_opt(name).await.map_err(server_error)? {
+        Some(guest) => with_large_revision(client, guest).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+/// Reads the running spec from its ControllerRevision, if it is too large for status.
+pub async fn with_large_revision(client: &Client, guest: ResolvedGuest) -> Result<ResolvedGuest> {
+    let Some(name) = guest.revision_name() else {
+        return Ok(guest);
+    };
+    let api = Api::namespaced(client.clone(), &guest.namespace().unwrap_or_default());
+    let revision = api.get_opt(name).await.map_err(server_error)?;
+    Ok(revision
+        .map(|own| revisions::resolve(&guest, &own))
+        .unwrap_or(guest))
 }
 
 /// Fails if an activity would wait for more than the operator's own progress.
-pub fn ensure_runs(cluster: &GuestCluster, activity: Activity) -> Result<()> {
-    let mut signals = Signals::of(cluster);
+pub fn ensure_runs(cluster: &ResolvedGuest, activity: Activity) -> Result<()> {
+    let mut signals = cluster.signals();
     // The class has yet to admit the last edit, which may be the one that this error asked for.
     let admitted = cluster.class().map(|class| class.observed_generation);
     if admitted.is_some_and(|admitted| admitted != cluster.metadata.generation) {
-        signals.hibernated = cluster.requested_spec().hibernated;
+        signals.hibernated = cluster.requested.hibernated;
     }
     let mode = signals.mode();
     let passes = matches!(
@@ -44,7 +64,7 @@ pub fn ensure_runs(cluster: &GuestCluster, activity: Activity) -> Result<()> {
 pub async fn with_class(
     client: &Client,
     cluster: &GuestCluster,
-) -> Result<Result<InForce, String>> {
+) -> Result<Result<ResolvedGuest, String>> {
     let namespaces = Api::<Namespace>::all(client.clone());
     let namespace = readable(
         namespaces
@@ -73,7 +93,7 @@ pub async fn with_class(
 }
 
 /// The API server has validated only the tenant's part of the spec.
-fn validate_merged(cluster: GuestCluster) -> Result<InForce, String> {
+fn validate_merged(cluster: ResolvedGuest) -> Result<ResolvedGuest, String> {
     if let Some(spec) = cluster
         .class()
         .filter(|class| class.name.is_some())
@@ -82,7 +102,7 @@ fn validate_merged(cluster: GuestCluster) -> Result<InForce, String> {
         manifests::admit(json!(GuestCluster::new(&cluster.name_any(), spec)))
             .map_err(|error| format!("Merged with its class, {error:#}"))?;
     }
-    Ok(InForce::assume(cluster))
+    Ok(cluster)
 }
 
 fn readable<K>(result: kube::Result<Option<K>>) -> Result<Option<K>> {

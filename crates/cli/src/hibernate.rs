@@ -40,7 +40,7 @@ impl Resume {
     pub async fn run(&self, connection: &Connection) -> Result<()> {
         let guest = self.target.open(connection).await?;
         anyhow::ensure!(
-            !guest.cluster.spec.hibernated || guest.cluster.requested_spec().hibernated,
+            !guest.cluster.running.hibernated || guest.cluster.requested.hibernated,
             "the guest's class sets hibernated: ask an administrator to change it"
         );
         guest.edit(json!({ "hibernated": null })).await?;

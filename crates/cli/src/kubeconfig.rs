@@ -13,7 +13,6 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::Args;
 use guestcluster_api::names::secrets;
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_pki::{
     CertificateAuthority, ClientProfile, KUBECONFIG_KEY, Kubeconfig, KubeconfigFacts, SecretData,
     Validity,
@@ -27,6 +26,7 @@ use kube::{Api, ResourceExt};
 use crate::connection::{Connection, is_forbidden, server_error};
 use crate::guests::{self, object_name};
 use crate::output::{self, Document};
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use merge::Access;
 
 const DEFAULT_TTL: SignedDuration = SignedDuration::from_hours(8);
@@ -131,7 +131,7 @@ fn deliver(connection: &Connection, options: &Options, access: &Access) -> Resul
 /// Returns a kubeconfig with a new certificate.
 async fn credentials(
     api: &Api<Secret>,
-    cluster: &GuestCluster,
+    cluster: &ResolvedGuest,
     ttl: SignedDuration,
 ) -> Result<String> {
     let name = &cluster.name_any();

@@ -6,9 +6,9 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use guestcluster_api::conditions::{ConditionType, Reason};
 use guestcluster_api::requests::Request;
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_api::status::MachineStatus;
 use guestcluster_planner::facts::machines::{Phase, recorded};
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
@@ -54,8 +54,8 @@ pub async fn run(connection: &Connection, options: &Options, request: Request) -
             cluster.name_any()
         )
     })?;
-    let value = request
-        .value(cluster, name)
+    let value = cluster
+        .request_value(request, name)
         .filter(|_| machine.phase != Phase::Stopped.as_str())
         .with_context(|| format!("{name} is not running: its phase is {}", machine.phase))?;
     Box::pin(drain::show(&guest, name, request)).await;
@@ -63,8 +63,8 @@ pub async fn run(connection: &Connection, options: &Options, request: Request) -
     let confirm = || question.map_or(Ok(()), |warning| prompt(&format!("{name} {warning}.")));
     annotations[&key] = json!(value);
     guest.patch(patch(annotations), confirm).await?;
-    let progress = |cluster: &GuestCluster| {
-        let is_spent = request.value(cluster, name) != Some(value);
+    let progress = |cluster: &ResolvedGuest| {
+        let is_spent = cluster.request_value(request, name) != Some(value);
         ensure!(
             is_spent || cluster.annotations().contains_key(&key),
             "the request was withdrawn"
@@ -74,33 +74,33 @@ pub async fn run(connection: &Connection, options: &Options, request: Request) -
     guest.poll(progress).await
 }
 
-fn find<'a>(cluster: &'a GuestCluster, name: &str) -> Option<&'a MachineStatus> {
+fn find<'a>(cluster: &'a ResolvedGuest, name: &str) -> Option<&'a MachineStatus> {
     recorded(cluster.status.as_ref()?).find(|machine| machine.name == name)
 }
 
 /// Returns a patch that removes the annotations of fulfilled requests.
-fn spent(cluster: &GuestCluster, request: Request) -> Value {
+fn spent(cluster: &ResolvedGuest, request: Request) -> Value {
     let is_spent = |(key, value): &(&String, &String)| {
         let machine = key.strip_prefix(request.prefix());
-        machine.is_some_and(|machine| request.value(cluster, machine) != Some(*value))
+        machine.is_some_and(|machine| cluster.request_value(request, machine) != Some(*value))
     };
     let spent = cluster.annotations().iter().filter(is_spent);
     spent.map(|(key, _)| (key.clone(), Value::Null)).collect()
 }
 
 fn warning(
-    cluster: &GuestCluster,
+    cluster: &ResolvedGuest,
     request: Request,
     machine: &MachineStatus,
 ) -> Option<&'static str> {
     if request == Request::Replace {
         return Some("is drained and deleted, with all its disks");
     }
-    (machine.etcd_member.is_some() && cluster.spec.control_plane.replicas == 1)
+    (machine.etcd_member.is_some() && cluster.running.control_plane.replicas == 1)
         .then_some("is the only control-plane machine, so the API is down until it is back")
 }
 
-fn progress(cluster: &GuestCluster, name: &str, is_spent: bool) -> (String, bool) {
+fn progress(cluster: &ResolvedGuest, name: &str, is_spent: bool) -> (String, bool) {
     use ConditionType::{Hibernated, Paused, Ready, Reconciling, Stalled};
     let holds = |type_| condition(cluster, type_).filter(|c| c.status == "True");
     match find(cluster, name) {

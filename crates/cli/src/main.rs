@@ -16,6 +16,7 @@ mod follow;
 mod gameday;
 mod guests;
 mod hibernate;
+mod history;
 mod kubeconfig;
 mod machine;
 mod manifests;
@@ -30,6 +31,7 @@ mod restore;
 mod rotate;
 mod shape;
 mod signals;
+mod undo;
 mod undrain;
 mod yaml;
 
@@ -67,6 +69,7 @@ enum Command {
     Export(export::Options),
     Gameday(gameday::Options),
     Hibernate(hibernate::Hibernate),
+    History(history::Options),
     Kubeconfig(kubeconfig::Options),
     Map(map::Options),
     Plan(plan::Options),
@@ -83,6 +86,7 @@ enum Command {
     Restore(Box<restore::Options>),
     Resume(hibernate::Resume),
     Rotate(rotate::Options),
+    Undo(undo::Options),
     Undrain(undrain::Options),
     Contract(contract::Options),
 }
@@ -158,6 +162,8 @@ fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
             Command::Resume(options) => options.run(&arguments.connection).await,
             Command::Rotate(options) => rotate::run(&arguments.connection, options).await,
             Command::Contract(options) => contract::run(&arguments.connection, options).await,
+            Command::History(options) => history::run(&arguments.connection, options).await,
+            Command::Undo(options) => Box::pin(undo::run(&arguments.connection, options)).await,
             Command::Undrain(options) => undrain::run(&arguments.connection, options).await,
             Command::Map(options) => map::run(&arguments.connection, options).await,
         }?;

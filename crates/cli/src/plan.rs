@@ -1,7 +1,7 @@
 //! `kubectl guestcluster plan`: previews what applying a manifest does to machines.
 
 pub mod cost;
-mod diff;
+pub mod diff;
 pub mod dry_run;
 mod report;
 
@@ -16,7 +16,7 @@ use guestcluster_capacity::{Allocation, Usage};
 use guestcluster_operator::snapshot::Snapshot;
 use guestcluster_planner::facts::n_plus_one;
 use guestcluster_planner::fleet::preview::{Change, preview};
-use guestcluster_planner::model::desired::{Desired, InForce, Settings};
+use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::n_plus_one::Fleet;
 use guestcluster_planner::model::observed::Observed;
 use guestcluster_runtime::clock::now;
@@ -28,6 +28,7 @@ use crate::guests::{self, if_permitted, object_name};
 use crate::manifests;
 use crate::output::Format;
 use crate::releases::Releases;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use report::{NPlusOne, Report};
 
 const UNCHECKED: &str = "capacity, quotas, N+1 and other prerequisites are not checked";
@@ -152,7 +153,10 @@ impl Session {
         if let Some(live) = &live {
             report.changes = diff::changes(&live.spec, &proposed.spec);
         }
-        let live = live.map(InForce::new);
+        let live = match live {
+            Some(live) => Some(guests::with_large_revision(&self.client, live.into()).await?),
+            None => None,
+        };
         let (mut desired, cluster) = match parse(&self.client, proposed).await? {
             Ok(parsed) => parsed,
             Err(error) => {
@@ -167,7 +171,7 @@ impl Session {
             // The effective spec shows what a size or class stands for.
             let effective = live
                 .as_ref()
-                .map(|live| diff::changes(&live.spec, &cluster.spec));
+                .map(|live| diff::changes(&live.running, &cluster.running));
             report.changes = effective
                 .filter(|changes| !changes.is_empty())
                 .unwrap_or(report.changes);
@@ -213,7 +217,7 @@ impl Session {
 
     async fn observe(
         &self,
-        cluster: &GuestCluster,
+        cluster: &ResolvedGuest,
         desired: &mut Desired,
         notes: &mut Vec<String>,
     ) -> Result<Option<Observed>> {
@@ -233,14 +237,14 @@ impl Session {
 }
 
 /// Returns a proposed guest with its class applied, or why the operator would reject it.
-async fn parse(
+pub async fn parse(
     client: &Client,
     proposed: &GuestCluster,
-) -> Result<Result<(Desired, InForce), String>> {
+) -> Result<Result<(Desired, ResolvedGuest), String>> {
     Ok(guests::with_class(client, proposed)
         .await?
         .and_then(|cluster| {
-            let desired = Desired::parse(&cluster, &Settings::default());
+            let desired = Desired::of(&cluster, &Settings::default());
             Ok((desired.map_err(|errors| errors.to_string())?, cluster))
         }))
 }

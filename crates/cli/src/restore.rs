@@ -17,8 +17,6 @@ use clap::Args;
 use guestcluster_api::conditions::Reason;
 use guestcluster_api::operations::Activity;
 use guestcluster_api::restore::{RestorePhase, RestoreRequest, RestoreStatus};
-use guestcluster_api::spec::GuestCluster;
-use guestcluster_planner::model::desired::InForce;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
@@ -26,6 +24,7 @@ use serde_json::{Value, json};
 use crate::adopt::execute::prompt;
 use crate::connection::Connection;
 use crate::plan::cost;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use progress::progress;
 use source::Source;
 
@@ -108,15 +107,13 @@ pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<(
 }
 
 impl Command<'_> {
-    fn clusters(&self) -> Api<GuestCluster> {
+    fn clusters(&self) -> Api<ResolvedGuest> {
         Api::namespaced(self.client.clone(), &self.namespace)
     }
 
     async fn run(&self) -> anyhow::Result<()> {
         let options = self.options;
-        let cluster = self
-            .clusters()
-            .get_opt(&options.name)
+        let cluster = crate::guests::find(&self.client, &self.namespace, &options.name)
             .await
             .context("cannot read the GuestCluster")?;
         // Only a patch that the user has made or seen is sent with the user's permissions.
@@ -130,7 +127,6 @@ impl Command<'_> {
                 self.cancel(&cluster).await?
             }
             Some(cluster) => {
-                let cluster = InForce::new(cluster);
                 approved = revert::patch(&cluster, options.patch.as_ref());
                 self.request(&cluster).await?
             }
@@ -150,7 +146,7 @@ impl Command<'_> {
         }
     }
 
-    async fn request(&self, cluster: &InForce) -> anyhow::Result<u32> {
+    async fn request(&self, cluster: &ResolvedGuest) -> anyhow::Result<u32> {
         crate::guests::ensure_runs(cluster, Activity::Restore)?;
         let last = status(cluster);
         let running = last.filter(|last| !last.phase.is_finished());
@@ -187,8 +183,7 @@ impl Command<'_> {
             .await
     }
 
-    async fn cancel(&self, cluster: &GuestCluster) -> anyhow::Result<u32> {
-        let in_force = &InForce::new(cluster.clone());
+    async fn cancel(&self, cluster: &ResolvedGuest) -> anyhow::Result<u32> {
         let revert = revert::stored(cluster);
         let notice = revert.as_ref().map_or_else(String::new, |patch| {
             let access = access::of_revert(cluster, patch);
@@ -196,14 +191,14 @@ impl Command<'_> {
         });
         if let (Some(id), Some(patch), true) = (last_id(cluster), &revert, revert::is_due(cluster))
         {
-            self.confirm_patch(in_force, &format!("Restore {id} has ended.{notice}"), patch)
+            self.confirm_patch(cluster, &format!("Restore {id} has ended.{notice}"), patch)
                 .await?;
             return Ok(id);
         }
         let (request, warning) =
             cancellable(cluster).context("there is no restore that can be cancelled")?;
         self.submit(
-            in_force,
+            cluster,
             &RestoreRequest {
                 cancel: true,
                 revert_patch: revert.map(|patch| patch.to_string()),
@@ -217,14 +212,14 @@ impl Command<'_> {
 
     async fn submit(
         &self,
-        cluster: &InForce,
+        cluster: &ResolvedGuest,
         request: &RestoreRequest,
         warning: &str,
         backs_up: bool,
     ) -> anyhow::Result<u32> {
         let mut patch = self.options.patch.clone().unwrap_or_default();
         patch["metadata"]["uid"] = json!(cluster.uid());
-        patch["spec"]["restore"] = replacing(&json!(cluster.spec.restore), json!(request));
+        patch["spec"]["restore"] = replacing(&json!(cluster.running.restore), json!(request));
         if self.confirm_patch(cluster, warning, &patch).await? {
             if backs_up {
                 self.back_up().await?;
@@ -239,7 +234,7 @@ impl Command<'_> {
 
     async fn confirm_patch(
         &self,
-        cluster: &InForce,
+        cluster: &ResolvedGuest,
         warning: &str,
         patch: &Value,
     ) -> anyhow::Result<bool> {
@@ -287,18 +282,18 @@ impl Command<'_> {
     }
 }
 
-fn status(cluster: &GuestCluster) -> Option<&RestoreStatus> {
+fn status(cluster: &ResolvedGuest) -> Option<&RestoreStatus> {
     cluster.status.as_ref()?.restore.as_ref()
 }
 
 /// Returns the request that the operator has not accepted yet.
-fn waiting(cluster: &GuestCluster) -> Option<&RestoreRequest> {
-    let request = cluster.spec.restore.as_ref();
+fn waiting(cluster: &ResolvedGuest) -> Option<&RestoreRequest> {
+    let request = cluster.running.restore.as_ref();
     request.filter(|request| request.is_due(status(cluster)))
 }
 
 /// Returns the request that `--cancel` ends, and says what that destroys.
-fn cancellable(cluster: &GuestCluster) -> Option<(&RestoreRequest, &'static str)> {
+fn cancellable(cluster: &ResolvedGuest) -> Option<(&RestoreRequest, &'static str)> {
     let (request, may_have_begun) = match status(cluster) {
         Some(restore) if restore.phase.is_cancellable() => {
             (&restore.request, restore.phase != RestorePhase::Verifying)
@@ -322,10 +317,10 @@ fn cancellable(cluster: &GuestCluster) -> Option<(&RestoreRequest, &'static str)
     Some((request, warning))
 }
 
-fn last_id(cluster: &GuestCluster) -> Option<u32> {
+fn last_id(cluster: &ResolvedGuest) -> Option<u32> {
     let accepted = status(cluster).map(|restore| &restore.request);
     cluster
-        .spec
+        .running
         .restore
         .iter()
         .chain(accepted)
@@ -344,7 +339,7 @@ fn replacing(old: &Value, mut new: Value) -> Value {
 }
 
 /// Says what a restore in place destroys.
-fn consequences(cluster: &GuestCluster, source: &Source) -> String {
+fn consequences(cluster: &ResolvedGuest, source: &Source) -> String {
     let status = cluster.status.clone().unwrap_or_default();
     let machines: Vec<&str> = status
         .control_plane

@@ -6,7 +6,8 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use guestcluster_api::conditions::{ConditionType, Reason};
 use guestcluster_api::operations::Activity;
-use guestcluster_api::spec::{GuestCluster, Rotation, RotationStep};
+use guestcluster_api::spec::{Rotation, RotationStep};
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use serde_json::json;
 
 use crate::adopt::execute::prompt;
@@ -121,14 +122,14 @@ async fn open(connection: &Connection, options: &Options) -> Result<Guest> {
 }
 
 /// Returns whether status shows that Sign has ended. An earlier call may only mean to follow it.
-fn awaits_drop(cluster: &GuestCluster) -> bool {
+fn awaits_drop(cluster: &ResolvedGuest) -> bool {
     condition(cluster, ConditionType::CredentialsUpToDate)
         .is_some_and(|c| c.reason == Reason::AwaitingRotationStep.as_str())
         && matches!(next(cluster, false), Ok(Some((Some(rotation), _))) if rotation.step == RotationStep::Drop)
 }
 
 /// An unobserved edit or a revocation hides the state of the rotation.
-fn unknown_because(cluster: &GuestCluster) -> Option<&str> {
+fn unknown_because(cluster: &ResolvedGuest) -> Option<&str> {
     let status = cluster.status.as_ref()?;
     // A guest without keys gets an error instead.
     status.credentials.as_ref()?;
@@ -142,14 +143,14 @@ fn unknown_because(cluster: &GuestCluster) -> Option<&str> {
 }
 
 /// Returns the next value of `spec.credentials.rotation` and what it does, unless a step is in progress.
-fn next(cluster: &GuestCluster, cancel: bool) -> Result<Option<(Option<Rotation>, &'static str)>> {
+fn next(cluster: &ResolvedGuest, cancel: bool) -> Result<Option<(Option<Rotation>, &'static str)>> {
     let status = cluster
         .status
         .as_ref()
         .and_then(|status| status.credentials.as_ref());
     let status =
         status.context("the guest has no keys yet, or the operator is too old to rotate them")?;
-    let requested = cluster.spec.credentials.rotation;
+    let requested = cluster.running.credentials.rotation;
     if cancel {
         let is_ahead = requested.is_some_and(|rotation| rotation.generation > status.generation);
         ensure!(
@@ -172,6 +173,7 @@ fn next(cluster: &GuestCluster, cancel: bool) -> Result<Option<(Option<Rotation>
 #[cfg(test)]
 mod tests {
     use super::*;
+    use guestcluster_api::spec::GuestCluster;
 
     /// A guest of generation 2 that has been asked to trust new keys.
     fn guest(observed: i64, reason: &str) -> GuestCluster {
@@ -199,15 +201,18 @@ mod tests {
             (2, "AwaitingRotationStep", None),
         ] {
             let cluster = guest(observed, reason);
-            assert_eq!(unknown_because(&cluster), wait);
+            assert_eq!(unknown_because(&cluster.clone().into()), wait);
             let sign = Rotation::new(2, RotationStep::Sign);
-            assert_eq!(next(&cluster, false).unwrap(), Some((Some(sign), SIGN)));
+            assert_eq!(
+                next(&cluster.clone().into(), false).unwrap(),
+                Some((Some(sign), SIGN))
+            );
         }
     }
 
     #[test]
     fn drop_is_due_only_once_status_shows_the_end_of_sign() {
-        assert!(!awaits_drop(&guest(1, "AwaitingRotationStep")));
+        assert!(!awaits_drop(&guest(1, "AwaitingRotationStep").into()));
         for (reason, is_due) in [
             ("Rotating", false),
             ("Revoking", false),
@@ -217,7 +222,7 @@ mod tests {
             let mut cluster = guest(1, reason);
             cluster.status.as_mut().unwrap().credentials =
                 serde_json::from_value(json!({ "generation": 2, "alsoTrusted": 1 })).unwrap();
-            assert_eq!(awaits_drop(&cluster), is_due, "{reason}");
+            assert_eq!(awaits_drop(&cluster.clone().into()), is_due, "{reason}");
         }
     }
 
@@ -236,7 +241,7 @@ mod tests {
     #[test]
     fn a_step_in_progress_is_only_followed() {
         let cluster = guest(2, "Rotating");
-        assert_eq!(unknown_because(&cluster), None);
-        assert_eq!(next(&cluster, false).unwrap(), None);
+        assert_eq!(unknown_because(&cluster.clone().into()), None);
+        assert_eq!(next(&cluster.clone().into(), false).unwrap(), None);
     }
 }

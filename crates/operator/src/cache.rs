@@ -17,6 +17,7 @@ pub mod isolation;
 pub mod load_balancing;
 pub(crate) mod machines;
 pub(crate) mod node_images;
+pub mod revisions;
 pub(crate) mod storage;
 pub(crate) mod stores;
 pub mod sync;

@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_capacity::{Host, Usage};
 use guestcluster_planner::facts::n_plus_one;
 use guestcluster_planner::fleet::drains::Drains;
@@ -30,6 +29,7 @@ use crate::cache::capi_machines::CapiMachines;
 use crate::cache::drains::drains;
 use crate::cache::stores::Stores;
 use crate::mutex::lock;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use handler_restarts::HandlerRestarts;
 
 const DEBOUNCE: Duration = Duration::from_millis(500);
@@ -83,7 +83,7 @@ impl Inputs {
 /// Collects the machines of `clusters` and of Cluster API.
 pub(crate) fn fleet(
     stores: &Stores,
-    clusters: Vec<Arc<GuestCluster>>,
+    clusters: Vec<Arc<ResolvedGuest>>,
     capi: &CapiMachines,
     settings: &Settings,
 ) -> Fleet {
@@ -91,7 +91,7 @@ pub(crate) fn fleet(
     for cluster in clusters {
         let is_live = cluster.metadata.deletion_timestamp.is_none();
         // Machines of a cluster with an invalid spec move only in a forced drain.
-        let Ok(mut desired) = Desired::parse(&cluster, settings) else {
+        let Ok(mut desired) = Desired::of(&cluster, settings) else {
             continue;
         };
         architecture::select_for_guest(stores, &mut desired);

@@ -4,13 +4,12 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use guestcluster_api::labels;
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_capacity::{Host, Usage};
 use guestcluster_cluster_api::capi::MACHINE_NAME;
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::n_plus_one::{Fleet, FleetView};
 use guestcluster_planner::model::observed::Observed;
-use guestcluster_planner::model::revision::put_in_force;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::error::is_absent;
 use guestcluster_runtime::queue::Queue;
 use guestcluster_runtime::store::{NamespacedName, Store, Watch};
@@ -66,7 +65,7 @@ impl Snapshot {
             host_pods: list(pods).await?,
             // Without it, only guests that do not run yet lack an architecture.
             kubevirts: list_if_permitted(all(client)).await?,
-            clusters: list(all(client).slim(put_in_force)).await?,
+            clusters: list(all(client)).await?,
             ..Stores::default()
         };
         let capi = capi_machines(client).await?;
@@ -95,7 +94,7 @@ impl Snapshot {
     pub async fn observe(
         &self,
         client: &Client,
-        cluster: &GuestCluster,
+        cluster: &ResolvedGuest,
         desired: &Desired,
         others: Fleet,
     ) -> Result<Observed, ListError> {
@@ -137,7 +136,7 @@ pub async fn hosts(client: &Client) -> Result<Vec<Host>, ListError> {
 /// Reads a guest's VMs, VMIs, launcher Pods and DataVolumes. Needs no cluster-wide permission.
 pub async fn machines(
     client: &Client,
-    cluster: &GuestCluster,
+    cluster: &ResolvedGuest,
     desired: &Desired,
 ) -> Result<Observed, ListError> {
     let stores = machine_stores(client, desired).await?;

@@ -8,6 +8,7 @@ pub(crate) mod deletion;
 pub(crate) mod disruption;
 pub(crate) mod failover;
 mod gateway;
+pub mod history;
 pub(crate) mod join;
 pub(crate) mod kubeadm;
 pub(crate) mod migration_policy;

@@ -6,7 +6,7 @@ mod conditions;
 use guestcluster_api::labels::Role;
 use guestcluster_api::names;
 use guestcluster_api::operations::{Activity, Mode};
-use guestcluster_api::spec::{GuestCluster, Topology};
+use guestcluster_api::spec::Topology;
 use guestcluster_api::status::{ControlPlaneStatus, GuestClusterStatus, MachineStatus, PoolStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -27,7 +27,7 @@ use crate::model::action::{Action, Kind, Plan};
 use crate::model::desired::{Desired, SpecErrors};
 use crate::model::disruption::DisruptionReason;
 use crate::model::observed::Observed;
-use crate::model::revision::inferred::pinned_release;
+use crate::model::resolved::ResolvedGuest;
 use crate::model::version::parse_version;
 
 /// Keeps status from growing without limit when pools are renamed.
@@ -70,13 +70,12 @@ pub fn status(
         addons: addons::statuses(desired, observed, previous),
         node_images,
         next_node_image,
-        pinned_release: desired
-            .source
-            .running()
-            .filter(|_| revision.is_some())
-            .map_or_else(|| previous.pinned_release.clone(), pinned_release),
+        pinned_release: previous.pinned_release.clone().filter(|_| {
+            revision
+                .iter()
+                .all(|own| own.spec.is_none() && own.stored_in.is_none())
+        }),
         revision,
-        specs: None,
         node_image_time: baking::choice::oldest_in_use(observed).map(Time),
         enforced: drift::enforced(observed, previous),
         template_aliases: manifests::template_aliases(desired, observed),
@@ -87,7 +86,6 @@ pub fn status(
             .source
             .digest()
             .or_else(|| previous.spec_digest.clone()),
-        edited_spec: None,
         class: previous.class.clone(),
         resume_by: hibernation::renewal::resume_by(desired, &machines, &control_plane, previous)
             .map(Time),
@@ -161,7 +159,7 @@ pub fn add_revocation(
 
 /// Returns the status of a cluster with an invalid spec. Only the conditions change.
 pub fn invalid(
-    cluster: &GuestCluster,
+    cluster: &ResolvedGuest,
     errors: &SpecErrors,
     previous: &GuestClusterStatus,
     now: Timestamp,
@@ -177,7 +175,7 @@ pub fn invalid(
 /// Returns the status to start from if the spec is invalid, or if no spec is in force. The plan is then
 /// that of [`crate::plan_for_invalid_spec`].
 pub fn unusable(
-    cluster: &GuestCluster,
+    cluster: &ResolvedGuest,
     errors: Option<&SpecErrors>,
     now: Timestamp,
 ) -> Option<GuestClusterStatus> {

@@ -74,7 +74,7 @@ fn stored_backups_keep_their_meaning() {
     let triggers: Vec<_> = backups.iter().map(|one| backup::trigger(one)).collect();
     assert_eq!(triggers, [Some("schedule"), None]);
     let state = backup::state(
-        &cluster,
+        &cluster.clone().into(),
         &backups,
         Some(&backup::Storage::default()),
         "2026-12-26T17:31:00Z".parse().unwrap(),

@@ -2,10 +2,11 @@
 
 #![cfg(test)]
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::labels::Role;
 use guestcluster_api::spec::{GuestCluster, GuestClusterSpec, RotationStep};
+use guestcluster_planner::lifecycle::history::KEPT;
 use guestcluster_planner::manifests::template_hash;
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_simulator::build::cluster;
@@ -146,8 +147,8 @@ fn groups(spec: &GuestClusterSpec) -> BTreeSet<String> {
 struct History {
     world: World,
     written: Vec<GuestClusterSpec>,
-    /// The template hashes of every revision that was stored.
-    templates: BTreeSet<String>,
+    /// The template hashes of every revision that was stored, with their SSH keys.
+    templates: BTreeMap<String, Vec<String>>,
 }
 
 impl History {
@@ -165,7 +166,10 @@ impl History {
             apply(&change, &mut guest.spec);
         }
         let written = vec![guest.spec.clone()];
-        let mut world = World::new(0, guest).single_step().with_controllers();
+        let mut world = World::new(0, guest)
+            .single_step()
+            .with_controllers()
+            .with_history();
         let class = has_class.then_some(Step::AddClass);
         for step in [Step::Advance(1), Step::Backup]
             .into_iter()
@@ -178,7 +182,7 @@ impl History {
         let mut history = Self {
             world,
             written,
-            templates: BTreeSet::new(),
+            templates: BTreeMap::new(),
         };
         history.note_revision();
         history
@@ -203,10 +207,12 @@ impl History {
             ..self.world.cluster().unwrap().clone()
         };
         let desired = Desired::parse(&guest, &Settings::default()).unwrap();
-        let hashes = desired
-            .pools
-            .iter()
-            .map(|pool| template_hash(&desired, pool));
+        let hashes = desired.pools.iter().map(|pool| {
+            (
+                template_hash(&desired, pool),
+                guest.spec.node.ssh_authorized_keys.clone(),
+            )
+        });
         self.templates.extend(hashes);
     }
 
@@ -259,12 +265,18 @@ impl History {
     fn check(&self) {
         let (world, running) = (&self.world, self.revision().unwrap());
         assert_eq!(world.violations().first(), None, "{}", world.log());
+        let history = world.history();
+        assert!(history.len() <= KEPT);
+        assert_eq!(
+            history.last().map(|(_, own)| machines(&own.spec)),
+            Some(machines(&running))
+        );
         let vms = world.observe().vms;
         for (name, vm) in &vms {
             let is_stored = vm
                 .template_hash
                 .iter()
-                .all(|hash| self.templates.contains(hash));
+                .all(|hash| self.templates.contains_key(hash));
             assert!(is_stored, "{name} is of no stored revision");
         }
         for pool in &running.workers {
@@ -311,7 +323,10 @@ impl History {
                 "{grant}: {named}"
             );
         }
-        for key in &running.node.ssh_authorized_keys {
+        let vms = self.world.observe().vms;
+        let hashes = vms.values().flat_map(|vm| &vm.template_hash);
+        let on_machines = hashes.flat_map(|hash| &self.templates[hash]);
+        for key in on_machines.chain(&running.node.ssh_authorized_keys) {
             assert!(
                 newest.node.ssh_authorized_keys.contains(key) || named.contains(key),
                 "{key}: {named}"

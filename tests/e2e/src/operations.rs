@@ -1,5 +1,6 @@
 //! Group `operations`: operations meet on one guest, whose first worker must survive them all.
 
+mod history;
 mod revocation;
 
 use std::time::Duration;
@@ -34,6 +35,8 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(resume_without_quota, faults, prerequisite),
         scenario!(refused_patch, faults),
         scenario!(orphan_with_kept_size, faults),
+        scenario!(history::lists_and_undoes_edits, faults),
+        scenario!(history::holds_a_large_spec, faults),
         scenario!(revocation::with_repaired_ca, faults),
         scenario!(revocation::with_missing_storage_class, faults),
         scenario!(over_quota, faults),

@@ -272,7 +272,7 @@ fn ensure(holds: bool, error: &str) -> Result<(), String> {
 fn check_status(world: &World) -> Result<(), String> {
     use ConditionType::{Hibernated, Paused, Reconciling, Stalled};
     let cluster = world.in_force().ok_or("the GuestCluster is gone")?;
-    let (spec, is) = (&cluster.spec, |type_| world.is_true(type_));
+    let (spec, is) = (&cluster.running, |type_| world.is_true(type_));
     ensure(
         !world.is_ready() || world.endpoint_serves(),
         "Ready is True, but the API is down",

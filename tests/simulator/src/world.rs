@@ -22,6 +22,7 @@ mod fingerprint;
 mod fleet;
 mod groups;
 mod guest;
+mod history;
 mod invariants;
 mod kubelets;
 mod kubevirt;
@@ -148,6 +149,7 @@ pub struct World {
     restores: restore::Restores,
     bakes: baking::Bakes,
     class: Option<Arc<guestcluster_api::class::GuestClusterClass>>,
+    history: Option<history::History>,
     fleet_rollout: Option<Arc<guestcluster_api::rollout::GuestClusterRollout>>,
     commands: commands::Commands,
     revocations: revocation::Revocations,
@@ -207,6 +209,7 @@ impl World {
             kubelets: kubelets::Kubelets::default(),
             restores: restore::Restores::default(),
             class: None,
+            history: None,
             fleet_rollout: None,
             bakes: baking::Bakes::default(),
             commands: commands::Commands::default(),

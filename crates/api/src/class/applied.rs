@@ -1,7 +1,7 @@
 //! `status.class` of a GuestCluster, and the effective spec that it holds.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use schemars::JsonSchema;
@@ -63,9 +63,6 @@ pub struct AppliedClass {
     /// `spec.rolloutAfter` while it lies in the future, and `imagesAfter` applies instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub future_rollout_after: Option<Time>,
-    /// The tenant's spec, after [`GuestCluster::apply_class`] has replaced it.
-    #[serde(skip)]
-    pub requested: Option<Arc<GuestClusterSpec>>,
 }
 
 /// `status.class` from before the edit of a restore.
@@ -145,33 +142,15 @@ impl GuestCluster {
         self.status.as_ref()?.class.as_deref()
     }
 
-    /// Replaces `spec` with the effective spec, if status has one. Never write the result back.
-    pub fn apply_class(&mut self) {
-        let class = self
-            .status
-            .as_mut()
-            .and_then(|status| status.class.as_mut());
-        let Some((effective, class)) =
-            class.and_then(|class| Some((class.spec_with(&self.spec)?, class)))
-        else {
-            return;
-        };
-
-        let requested = std::mem::replace(&mut self.spec, effective);
-        class.requested.get_or_insert_with(|| Arc::new(requested));
-    }
-
-    /// Returns the spec as the tenant wrote it.
-    pub fn requested_spec(&self) -> &GuestClusterSpec {
-        self.class()
-            .and_then(|class| class.requested.as_deref())
-            .or_else(|| Some(&self.status.as_ref()?.specs.as_ref()?.accepted))
-            .or_else(|| self.status.as_ref()?.edited_spec.as_deref())
-            .unwrap_or(&self.spec)
-    }
-
-    /// Returns whether `spec` may be acted on: it involves no class, or is the effective spec.
-    pub fn has_effective_spec(&self) -> bool {
-        self.spec.class_ref.is_none() && self.class().is_none_or(|class| class.requested.is_some())
+    /// Returns the spec merged with its class, or `None` until the operator has accepted one.
+    pub fn effective_spec(&self) -> Option<Cow<'_, GuestClusterSpec>> {
+        match self.class() {
+            Some(class) => class.spec_with(&self.spec).map(Cow::Owned),
+            None => self
+                .spec
+                .class_ref
+                .is_none()
+                .then_some(Cow::Borrowed(&self.spec)),
+        }
     }
 }

@@ -1,8 +1,7 @@
 //! Derives a guest's mode.
 
 use crate::conditions::{ConditionType, Reason, documented};
-use crate::restore::{Edit, RestorePhase, RestoreRequest};
-use crate::spec::GuestCluster;
+use crate::restore::{RestorePhase, RestoreRequest};
 use crate::status::GuestClusterStatus;
 
 documented! {
@@ -101,7 +100,8 @@ pub struct Signals {
     pub has_control_plane: bool,
     /// The effect of a hibernation.
     pub power: Power,
-    restore: Option<RestorePhase>,
+    /// The phase of a restore that is requested or under way.
+    pub restore: Option<RestorePhase>,
 }
 
 impl Signals {
@@ -171,34 +171,9 @@ impl Signals {
             .iter()
             .find_map(|signals| signals.mode().hold(activity))
     }
-
-    /// Returns the signals of a GuestCluster that has its spec in force.
-    pub fn of(cluster: &GuestCluster) -> Self {
-        let (spec, meta, empty) = (
-            &cluster.spec,
-            &cluster.metadata,
-            GuestClusterStatus::default(),
-        );
-        let status = cluster.status.as_ref().unwrap_or(&empty);
-        Self {
-            paused: spec.paused,
-            hibernated: spec.hibernated,
-            protected: cluster.is_protected(),
-            deleting: meta.deletion_timestamp.is_some(),
-            orphaning: meta.finalizers.iter().flatten().any(|f| f == "orphan"),
-            has_held_edit: cluster.restore_edit() == Edit::Held,
-            has_earlier_spec: status.edited_spec.is_some(),
-            ..Self::new(status, spec.restore.as_ref())
-        }
-    }
 }
 
 impl Mode {
-    /// Returns the mode of a GuestCluster that has its spec in force.
-    pub fn of(cluster: &GuestCluster) -> Self {
-        Signals::of(cluster).mode()
-    }
-
     /// Returns a phrase for the messages of what waits or is refused.
     pub const fn cause(self) -> &'static str {
         match self {

@@ -3,7 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{GuestCluster, Profile};
+use super::{GuestCluster, GuestClusterSpec, Profile};
+use crate::class::AppliedClass;
 
 /// Deletion protection and disk retention.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Debug, Default, PartialEq)]
@@ -37,12 +38,19 @@ pub enum DiskPolicy {
     Retain,
 }
 
+impl GuestClusterSpec {
+    /// Returns whether a guest with this stored spec is protected from deletion. The chart's
+    /// `operator.celProtected` must agree, so this reads only what an admission policy can see.
+    pub fn is_protected(&self, class: Option<&AppliedClass>) -> bool {
+        let own = self.deletion.protected;
+        own.or_else(|| class?.protected)
+            .unwrap_or(self.profile != Profile::Lab)
+    }
+}
+
 impl GuestCluster {
-    /// Returns whether the guest is protected from deletion. The chart's `operator.celProtected`
-    /// must agree, so this reads only what an admission policy can see.
+    /// Returns whether the guest is protected from deletion.
     pub fn is_protected(&self) -> bool {
-        let own = self.spec.deletion.protected;
-        own.or_else(|| self.class()?.protected)
-            .unwrap_or_else(|| self.requested_spec().profile != Profile::Lab)
+        self.spec.is_protected(self.class())
     }
 }

@@ -104,7 +104,7 @@ impl<'a> Trial<'a> {
         let fleet = Fleet::read(client).await?;
         fleet.select_architecture(&mut desired);
         let mut observed = fleet
-            .observe(client, &guest, &desired, fleet.fleet.clone())
+            .observe(client, &guest.clone().into(), &desired, fleet.fleet.clone())
             .await?;
         // The namespace's label has a finding of its own.
         observed.infra.namespace_for_guests = true;

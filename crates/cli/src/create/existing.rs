@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use guestcluster_api::spec::GuestCluster;
-use guestcluster_planner::model::desired::InForce;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::store::NamespacedName;
 use kube::{Api, Client, Config};
 use serde_json::Value;
@@ -20,7 +20,7 @@ pub(super) async fn read(
     connection: &Connection,
     namespace: Option<&str>,
     name: &str,
-) -> Option<InForce> {
+) -> Option<ResolvedGuest> {
     let mut config = connection.config().await.ok()?;
     if let Some(namespace) = namespace {
         namespace.clone_into(&mut config.default_namespace);
@@ -38,14 +38,14 @@ pub(super) async fn read(
         eprintln!("note: cannot tell whether {name} exists ({error}). If it does and is not hardened, add --no-hardening");
         None
     })?;
-    let guest = InForce::new(guest);
+    let guest = ResolvedGuest::new(guest);
     guest.metadata.deletion_timestamp.is_none().then_some(guest)
 }
 
 /// Shows what `kubectl apply` of the manifest would cost.
-pub(super) async fn show_cost(connection: &Connection, guest: InForce, manifest: Value) {
+pub(super) async fn show_cost(connection: &Connection, guest: ResolvedGuest, manifest: Value) {
     let cost = async move |client: Client| {
-        let key = NamespacedName::of::<GuestCluster>(&guest);
+        let key = NamespacedName::of(&guest);
         let (_, proposal) = dry_run::apply(&client, &key, manifest, None).await?;
         Ok(cost::text(&client, Some(&guest), &proposal).await)
     };

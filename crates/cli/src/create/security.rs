@@ -1,7 +1,7 @@
 //! The security settings of the manifest.
 
 use clap::Args;
-use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::store::NamespacedName;
 use serde_json::{Value, json};
 
@@ -53,8 +53,8 @@ impl Security {
 /// Replaces the defaults with an existing guest's settings, and returns a note on that.
 ///
 /// Group bindings are not kept, because leaving out a `--bind-group` must revoke it.
-pub(super) fn keep(guest: &GuestCluster, spec: &mut Value) -> String {
-    let own = json!(guest.spec);
+pub(super) fn keep(guest: &ResolvedGuest, spec: &mut Value) -> String {
+    let own = json!(*guest.running);
     for (section, field) in [
         ("security", "hardened"),
         ("security", "networkPolicies"),
@@ -65,7 +65,7 @@ pub(super) fn keep(guest: &GuestCluster, spec: &mut Value) -> String {
         spec[section][field] = own[section][field].clone();
     }
     let (security, issuer) = (
-        &guest.spec.security,
+        &guest.running.security,
         &mut spec["security"]["serviceAccountIssuer"],
     );
     if issuer.is_null() {

@@ -13,7 +13,7 @@ use guestcluster_api::spec::{Deletion, GuestCluster};
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_api::{labels, names};
 use guestcluster_cluster_api::capi::KUBECONFIG_KEY;
-use guestcluster_planner::model::desired::InForce;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::apply::Object;
 use guestcluster_runtime::clock::monotonic;
 use guestcluster_runtime::kubeconfig;
@@ -160,8 +160,8 @@ impl Guest {
         Ok(self.api().get(&self.name).await?)
     }
 
-    pub async fn in_force(&self) -> Result<InForce> {
-        self.get().await.map(InForce::new)
+    pub async fn in_force(&self) -> Result<ResolvedGuest> {
+        self.get().await.map(ResolvedGuest::new)
     }
 
     pub async fn edit(&self, spec: Value) -> Result<()> {

@@ -25,7 +25,7 @@ pub(super) async fn api(guest: &Guest) -> Result<Api<Pod>> {
 
 /// Returns the spec of a Pod that runs `script` with `volume` at `/data`. flannel's image has a shell.
 pub(super) async fn shell(guest: &Guest, script: &str, mut volume: Value) -> Result<Value> {
-    let desired = Desired::parse_partial(&*guest.in_force().await?, &Settings::default()).0;
+    let desired = Desired::parse_partial(&guest.in_force().await?, &Settings::default()).0;
     let flannel = manifests::flannel(&desired, ("", 0));
     let image = "/spec/template/spec/containers/0/image";
     volume["name"] = json!("data");

@@ -21,8 +21,12 @@ pub(super) async fn run(
     connection: &Connection,
 ) -> Result<String> {
     let (cluster, backup) = (guest.in_force().await?, format!("{}-recreate", guest.name));
-    let has_volume = cluster.spec.volumes.iter().any(|own| own.enabled)
-        && cluster.spec.backup.iter().any(|own| own.volume_snapshots);
+    let has_volume = cluster.running.volumes.iter().any(|own| own.enabled)
+        && cluster
+            .running
+            .backup
+            .iter()
+            .any(|own| own.volume_snapshots);
     if has_volume {
         create_claim(guest).await?;
         on_volume(

@@ -17,12 +17,12 @@ pub(super) async fn edits(guest: &Guest, options: &Options) -> Result<(Value, Va
     let cluster = guest.in_force().await?;
     let (mut new, version) = (
         json!({ "version": options.upgrade_to }),
-        &cluster.spec.version,
+        &cluster.running.version,
     );
     let mut old = json!({ "version": version });
     ensure!(new != old, "the guest runs {version}: raise --upgrade-to");
     if let Some(image) = &options.upgrade_image {
-        (new["image"], old["image"]) = (image.clone(), json!(cluster.spec.image));
+        (new["image"], old["image"]) = (image.clone(), json!(cluster.running.image));
     }
     let key = NamespacedName::new(&guest.namespace, &guest.name);
     let tried = dry_run::merge(&guest.client, &key, &json!({ "spec": new })).await;

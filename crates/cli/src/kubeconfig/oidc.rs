@@ -1,7 +1,8 @@
 //! A kubeconfig without secrets, which signs its user in with kubelogin.
 
 use anyhow::{Context as _, Result};
-use guestcluster_planner::model::desired::{Identity, InForce};
+use guestcluster_planner::model::desired::Identity;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use k8s_openapi::ByteString;
 use serde_json::json;
 
@@ -14,14 +15,14 @@ const SCOPES: [(&str, &str); 3] = [
     ("preferred_username", "profile"),
 ];
 
-pub(super) fn access(cluster: &InForce, scopes: &[String]) -> Result<Access> {
+pub(super) fn access(cluster: &ResolvedGuest, scopes: &[String]) -> Result<Access> {
     let Identity {
         name,
         namespace,
         uid,
         ..
     } = Identity::of(cluster);
-    let oidc = cluster.spec.control_plane.oidc.clone();
+    let oidc = cluster.running.control_plane.oidc.clone();
     let oidc = oidc.with_context(|| {
         format!("GuestCluster {name} has no OIDC provider: set spec.controlPlane.oidc")
     })?;
@@ -83,14 +84,14 @@ mod tests {
         for ca in ["old", "new"] {
             let spec = serde_json::from_value(json!({ "controlPlane": { "oidc": oidc } })).unwrap();
             let mut cluster = GuestCluster::new("prod", spec);
-            assert!(access(&InForce::new(cluster.clone()), &[]).is_err());
+            assert!(access(&ResolvedGuest::new(cluster.clone()), &[]).is_err());
             let status = cluster.status.get_or_insert_default();
             status.endpoint = Some("192.0.2.1:6443".to_owned());
             status
                 .credentials
                 .get_or_insert_default()
                 .certificate_authority = Some(ca.to_owned());
-            access(&InForce::new(cluster), &[])
+            access(&ResolvedGuest::new(cluster), &[])
                 .unwrap()
                 .merge(&mut text, &[])
                 .unwrap();

@@ -5,7 +5,8 @@
 use anyhow::{Result, anyhow};
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::fleet::preview::{Change, Loss, losses};
-use guestcluster_planner::model::desired::{Desired, InForce, Settings};
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::clock::now;
 use guestcluster_runtime::store::NamespacedName;
 use kube::Client;
@@ -19,11 +20,11 @@ use crate::output::{section, warn};
 /// prints the patch, which needs no permission to write.
 pub async fn show_patch(
     client: &Client,
-    live: &InForce,
+    live: &ResolvedGuest,
     patch: &Value,
     only_prints: bool,
 ) -> Result<()> {
-    let key = NamespacedName::of::<GuestCluster>(live);
+    let key = NamespacedName::of(live);
     match dry_run::merge(client, &key, patch)
         .await
         .map_err(server_error)
@@ -38,7 +39,7 @@ pub async fn show_patch(
 }
 
 /// Formats the API server's warnings, and the machines and disks that go.
-pub async fn text(client: &Client, live: Option<&InForce>, proposal: &Proposal) -> String {
+pub async fn text(client: &Client, live: Option<&ResolvedGuest>, proposal: &Proposal) -> String {
     let mut lines: Vec<_> = proposal
         .warnings
         .iter()
@@ -60,7 +61,11 @@ pub async fn text(client: &Client, live: Option<&InForce>, proposal: &Proposal) 
 }
 
 /// Like `plan` for a tenant, this reads no hosts and no VMs.
-async fn predict(client: &Client, live: &InForce, proposed: &GuestCluster) -> Result<Vec<Loss>> {
+async fn predict(
+    client: &Client,
+    live: &ResolvedGuest,
+    proposed: &GuestCluster,
+) -> Result<Vec<Loss>> {
     let (desired, cluster) = super::parse(client, proposed)
         .await?
         .map_err(|error| anyhow!(error))?;

@@ -21,7 +21,7 @@ pub fn changes(from: &GuestClusterSpec, to: &GuestClusterSpec) -> Vec<FieldChang
     compare("spec".to_owned(), &json!(from), &json!(to))
 }
 
-fn compare(field: String, from: &Value, to: &Value) -> Vec<FieldChange> {
+pub fn compare(field: String, from: &Value, to: &Value) -> Vec<FieldChange> {
     if from == to {
         return Vec::new();
     }
@@ -72,7 +72,8 @@ impl fmt::Display for FieldChange {
             .iter()
             .any(|value| value.to_string().len() > MAX_VALUE_BYTES);
         match (from, to) {
-            (_, Value::Null) => write!(f, "{field}: removed"),
+            (_, Value::Null) if is_long => write!(f, "{field}: removed"),
+            (_, Value::Null) => write!(f, "{field}: removed, was {from}"),
             (Value::Null, _) if is_long => write!(f, "{field}: added"),
             (Value::Null, _) => write!(f, "{field}: set to {to}"),
             _ if is_long => write!(f, "{field}: changed"),

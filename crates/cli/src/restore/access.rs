@@ -1,6 +1,6 @@
 //! Tells the user whose access a command brings back.
 
-use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use serde_json::{Value, json};
 
 /// Describes the provider and the groups of a spec.
@@ -55,8 +55,8 @@ pub(super) fn of_recreation(spec: &Value, template: Option<&Value>) -> String {
 }
 
 /// Returns the lines to add to a message about this revert. There are none if it grants nothing.
-pub(super) fn of_revert(cluster: &GuestCluster, patch: &Value) -> String {
-    let mut spec = json!(cluster.requested_spec());
+pub(super) fn of_revert(cluster: &ResolvedGuest, patch: &Value) -> String {
+    let mut spec = json!(&*cluster.requested);
     let before = entries(&spec);
     json_patch::merge(&mut spec, &patch["spec"]);
     let mut lines = entries(&spec);

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use guestcluster_api::conditions::ConditionType;
-use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use kube::Api;
 
 use super::Command;
@@ -20,14 +20,14 @@ pub(super) fn is_one(guest: &str, backup: &str) -> bool {
 
 impl Command<'_> {
     /// Returns whether the guest is backed up first.
-    pub(super) fn needs_backup(&self, cluster: &GuestCluster) -> Result<bool> {
+    pub(super) fn needs_backup(&self, cluster: &ResolvedGuest) -> Result<bool> {
         let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
         let available = ConditionType::ControlPlaneAvailable.as_str();
         let answers = conditions.any(|c| c.type_ == available && c.status != "False");
         // A restore from a member keeps the current state.
         let is_needed = answers && !self.options.skip_backup && self.options.from_member.is_none();
         ensure!(
-            !is_needed || cluster.spec.backup.is_some() || self.options.dry_run,
+            !is_needed || cluster.running.backup.is_some() || self.options.dry_run,
             "the guest still answers, but has no spec.backup to save its current state in: set \
              that, or discard the state with --skip-backup"
         );

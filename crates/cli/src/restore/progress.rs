@@ -3,13 +3,13 @@
 use anyhow::{bail, ensure};
 use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_api::spec::GuestCluster;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 
 use super::{last_id, status};
 
 /// Returns the line to show, and whether the restore has ended.
 pub(super) fn progress(
-    cluster: &GuestCluster,
+    cluster: &ResolvedGuest,
     id: u32,
     is_cancelling: bool,
 ) -> anyhow::Result<(String, bool)> {

@@ -16,7 +16,7 @@ use guestcluster_backup::restore::{last_ordinals, saved_cluster};
 use guestcluster_planner::fleet::class::merge;
 use guestcluster_planner::lifecycle::record;
 use guestcluster_planner::model::access::group_bindings;
-use guestcluster_planner::model::desired::InForce;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_planner::model::version::minor_release;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::{ApiResource, DynamicObject, PostParams};
@@ -51,15 +51,23 @@ impl Command<'_> {
             dry_run::create(&self.client, &self.namespace, &manifest, Validation::Strict).await;
         let proposal = checked.context("the GuestCluster would be rejected")?;
         warn(&cost::text(&self.client, None, &proposal).await);
+        let saved = ResolvedGuest::new(saved_cluster(&header)?);
         if let Some(class) = self.class(&manifest["spec"]).await {
-            check_class(&saved_cluster(&header)?.spec, &manifest, &class)?;
+            check_class(&saved.running, &manifest, &class)?;
         } else if manifest["spec"]["classRef"].is_null() {
-            check_patch(&saved_cluster(&header)?.spec, &manifest)?;
+            check_patch(&saved.running, &manifest)?;
         }
-        let warning = format!("{}\n{}", source.summary, self.warning(&manifest).await);
+        let keeps_waiting = keeps_waiting(&saved, self.options.patch.as_ref());
+        let warning = format!(
+            "{}\n{}{}",
+            source.summary,
+            waiting_note(&saved, keeps_waiting),
+            self.warning(&manifest).await
+        );
         if self.confirm(&warning, &manifest)? {
-            self.create_dependencies(&header).await?;
-            self.clusters()
+            self.create_dependencies(&header, &record::for_recreation(&saved, keeps_waiting))
+                .await?;
+            Api::<GuestCluster>::namespaced(self.client.clone(), &self.namespace)
                 .create(&PostParams::default(), &serde_json::from_value(manifest)?)
                 .await?;
             println!("Created GuestCluster {name}");
@@ -114,7 +122,7 @@ impl Command<'_> {
     }
 
     /// The CA Secrets keep the old guest's UID label, so the new GuestCluster takes them back.
-    async fn create_dependencies(&self, header: &Header) -> anyhow::Result<()> {
+    async fn create_dependencies(&self, header: &Header, record: &str) -> anyhow::Result<()> {
         for resource in [
             ApiResource::erase::<Secret>(&()),
             ApiResource::erase::<ConfigMap>(&()),
@@ -133,10 +141,9 @@ impl Command<'_> {
                 if resource.kind == "Secret"
                     && record::holders(&self.options.name).contains(&object.name_any())
                 {
-                    let record = record::for_recreation(&saved_cluster(header)?);
                     object
                         .annotations_mut()
-                        .insert(labels::RECORD.to_owned(), record);
+                        .insert(labels::RECORD.to_owned(), record.to_owned());
                 }
                 let subject = format!("{} {}", resource.kind, object.name_any());
                 match api.create(&PostParams::default(), &object).await {
@@ -199,39 +206,73 @@ pub(super) fn check_class(
     Ok(())
 }
 
+/// A patch is meant for the new machines, so they cannot be made from the saved revision.
+fn keeps_waiting(saved: &ResolvedGuest, patch: Option<&Value>) -> bool {
+    patch.is_none() && record::can_keep_waiting(saved)
+}
+
+fn waiting_note(saved: &ResolvedGuest, keeps_waiting: bool) -> String {
+    let (fields, version) = (saved.waiting().join(", "), &saved.newest().version);
+    match saved.candidate() {
+        None => String::new(),
+        Some(_) if keeps_waiting => format!(
+            "The edit of {fields} was waiting, and waits again. To drop it, run kubectl guestcluster undo.\n"
+        ),
+        Some(_) if *version == saved.running.version => {
+            format!("The edit of {fields} was waiting, and applies to the new machines.\n")
+        }
+        Some(_) => format!(
+            "The edit of {fields} was waiting. Its upgrade to {version} is left out, and the rest applies.\n"
+        ),
+    }
+}
+
+/// The data needs the version that the guest ran, and each image has one version.
+fn leave_out_upgrade(spec: &mut GuestClusterSpec, running: &GuestClusterSpec, has_class: bool) {
+    spec.version.clone_from(&running.version);
+    if !has_class {
+        spec.image.clone_from(&running.image);
+    }
+    for pool in spec
+        .workers
+        .iter_mut()
+        .filter(|pool| pool.image.is_some() || !has_class)
+    {
+        if let Some(old) = running.workers.iter().find(|old| old.name == pool.name) {
+            pool.image.clone_from(&old.image);
+        }
+    }
+}
+
 pub(super) fn manifest(
     header: &Header,
     request: RestoreRequest,
     patch: Option<&Value>,
 ) -> anyhow::Result<Value> {
-    let mut cluster = InForce::new(saved_cluster(header)?).into_template();
+    let mut cluster = saved_cluster(header)?;
     let last_ordinal = last_ordinals(&cluster)
         .into_values()
         .max()
         .unwrap_or_default();
+    let saved = ResolvedGuest::new(cluster.clone());
     // The spec in force may have groups that were withdrawn even before the backup.
-    let mut allowed = group_bindings(&cluster);
-    allowed.extend_from_slice(&cluster.requested_spec().security.group_bindings);
+    let mut allowed = group_bindings(&saved);
+    allowed.extend_from_slice(&saved.requested.security.group_bindings);
     // The class may have moved on, so the version is pinned. Without it, the effective spec is used.
     let drops_class = patch.and_then(|patch| patch.pointer("/spec/classRef")) == Some(&Value::Null);
-    if cluster.requested_spec().class_ref.is_some() && !drops_class {
-        let running = cluster.spec.workers.clone();
-        cluster.spec = GuestClusterSpec {
-            version: cluster.spec.version.clone(),
-            class_ref: cluster.requested_spec().class_ref.clone(),
-            ..super::revert::without_held_edit(&cluster)?
-        };
-        // The pools' images of a waiting upgrade have another version.
-        for pool in cluster
-            .spec
-            .workers
-            .iter_mut()
-            .filter(|pool| pool.image.is_some())
-        {
-            if let Some(old) = running.iter().find(|old| old.name == pool.name) {
-                pool.image.clone_from(&old.image);
-            }
+    let has_class = saved.requested.class_ref.is_some() && !drops_class;
+    cluster.spec = if has_class {
+        GuestClusterSpec {
+            version: saved.newest().version.clone(),
+            class_ref: saved.requested.class_ref.clone(),
+            ..super::revert::without_held_edit(&saved)?
         }
+    } else {
+        saved.newest().clone()
+    };
+    let keeps_waiting = keeps_waiting(&saved, patch);
+    if !keeps_waiting && cluster.spec.version != saved.running.version {
+        leave_out_upgrade(&mut cluster.spec, &saved.running, has_class);
     }
     cluster
         .spec
@@ -248,11 +289,13 @@ pub(super) fn manifest(
     if let Some(patch) = patch {
         json_patch::merge(&mut manifest, patch);
     }
-    // A backup taken before an upgrade has the new spec and the old data.
-    let (data, spec) = (
-        &header.manifest.kubernetes_version,
-        manifest["spec"]["version"].as_str().unwrap_or_default(),
-    );
+    let requested = manifest["spec"]["version"].as_str().unwrap_or_default();
+    let spec = if keeps_waiting {
+        &saved.running.version
+    } else {
+        requested
+    };
+    let data = &header.manifest.kubernetes_version;
     ensure!(
         minor_release(data) == minor_release(spec),
         "the backup is of Kubernetes {data}, but spec.version is {spec}: set spec.version and any spec.image with --patch"

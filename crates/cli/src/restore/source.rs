@@ -7,9 +7,9 @@ use guestcluster_api::backup::{
     S3Destination, SECRET_KEY,
 };
 use guestcluster_api::restore::RestoreRequest;
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_backup::{Keys, S3Credentials, S3Options, Store};
 use guestcluster_planner::features::backup::history_uid;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt};
 
@@ -66,7 +66,7 @@ pub(super) struct Source {
 }
 
 impl Command<'_> {
-    pub(super) async fn source(&self, cluster: Option<&GuestCluster>) -> anyhow::Result<Source> {
+    pub(super) async fn source(&self, cluster: Option<&ResolvedGuest>) -> anyhow::Result<Source> {
         let mut source = Source::default();
         let (origin, loss) = if let Some(machine) = &self.options.from_member {
             source.request.machine = Some(machine.clone());
@@ -114,7 +114,7 @@ impl Command<'_> {
         Ok(source)
     }
 
-    async fn backup(&self, cluster: Option<&GuestCluster>) -> anyhow::Result<GuestClusterBackup> {
+    async fn backup(&self, cluster: Option<&ResolvedGuest>) -> anyhow::Result<GuestClusterBackup> {
         let api = Api::<GuestClusterBackup>::namespaced(self.client.clone(), &self.namespace);
         if let Some(name) = &self.options.backup {
             let backup = api
@@ -157,11 +157,14 @@ impl Command<'_> {
     }
 
     /// Returns the file that `--file` or the S3 flags select.
-    async fn file(&self, cluster: Option<&GuestCluster>) -> anyhow::Result<Option<BackupLocation>> {
+    async fn file(
+        &self,
+        cluster: Option<&ResolvedGuest>,
+    ) -> anyhow::Result<Option<BackupLocation>> {
         let (s3, file) = match (self.options.bucket.destination(), self.options.file.clone()) {
             (None, None) => return Ok(None),
             (None, Some(file)) => {
-                let policy = cluster.and_then(|cluster| cluster.spec.backup.clone());
+                let policy = cluster.and_then(|cluster| cluster.running.backup.clone());
                 let policy =
                     policy.context("--file needs --s3-endpoint, or a guest with spec.backup")?;
                 return Ok(Some(BackupLocation {

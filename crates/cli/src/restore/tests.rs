@@ -1,5 +1,7 @@
 use clap::Parser;
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_backup::archive::{Header, Manifest};
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use http::StatusCode;
 
 use super::*;
@@ -141,14 +143,14 @@ async fn waiting_request_with_an_edit_can_be_cancelled_but_not_replaced() {
     let mut guest: GuestCluster = serde_json::from_value(cluster("Failed")).unwrap();
     guest.spec.restore.as_mut().unwrap().id = 5;
 
-    let error = command.request(&InForce::new(guest.clone())).await;
+    let error = command.request(&ResolvedGuest::new(guest.clone())).await;
     assert_eq!(
         error.unwrap_err().to_string(),
         "restore 5 is in progress: use --follow or --cancel"
     );
     assert!(requests.lock().unwrap().is_empty());
 
-    assert_eq!(command.cancel(&guest).await.unwrap(), 5);
+    assert_eq!(command.cancel(&guest.clone().into()).await.unwrap(), 5);
     let last = requests.lock().unwrap().pop().unwrap();
     assert!(
         last.starts_with("PATCH") && !last.contains("dryRun"),
@@ -156,7 +158,10 @@ async fn waiting_request_with_an_edit_can_be_cancelled_but_not_replaced() {
     );
 
     guest.spec.restore.as_mut().unwrap().revert_patch = None;
-    assert_eq!(command.request(&InForce::new(guest)).await.unwrap(), 6);
+    assert_eq!(
+        command.request(&ResolvedGuest::new(guest)).await.unwrap(),
+        6
+    );
 }
 
 #[test]
@@ -165,7 +170,7 @@ fn cancelling_before_a_take_back_warns_of_data_loss() {
     guest.status = None;
     for (uid, expected) in [("earlier", "will be lost"), ("own", "not been changed")] {
         guest.spec.restore.as_mut().unwrap().cluster_uid = Some(uid.to_owned());
-        let (_, warning) = cancellable(&guest).unwrap();
+        let (_, warning) = cancellable(&guest.clone().into()).unwrap();
         assert!(warning.contains(expected), "{warning}");
     }
 }
@@ -230,7 +235,7 @@ fn recreates_guest_with_or_without_its_class() {
 }
 
 #[test]
-fn recreation_leaves_out_a_waiting_upgrade() {
+fn recreation_keeps_a_waiting_upgrade_unless_it_is_patched() {
     let spec = |version| json!({ "version": version, "workers": [{ "name": "gpu", "replicas": 1, "image": { "registry": version } }] });
     let mut plain = cluster("Completed");
     plain["spec"] = spec("v1.37.1");
@@ -245,11 +250,14 @@ fn recreation_leaves_out_a_waiting_upgrade() {
         };
         (header.manifest.cluster, header.manifest.kubernetes_version) =
             ("prod".into(), "v1.36.3".into());
-        let spec = &recreate::manifest(&header, RestoreRequest::default(), None).unwrap()["spec"];
-        assert_eq!(
-            [&spec["version"], &spec["workers"][0]["image"]["registry"]],
-            ["v1.36.3"; 2]
-        );
+        for (patch, version) in [(None, "v1.37.1"), (Some(json!({})), "v1.36.3")] {
+            let spec = &recreate::manifest(&header, RestoreRequest::default(), patch.as_ref())
+                .unwrap()["spec"];
+            assert_eq!(
+                [&spec["version"], &spec["workers"][0]["image"]["registry"]],
+                [version; 2]
+            );
+        }
     }
 }
 

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use guestcluster_api::backup::BackupLocation;
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::features::backup::Storage;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::clock::{Instant, monotonic};
 use guestcluster_runtime::store::NamespacedName;
 
@@ -24,8 +24,8 @@ struct Check {
 }
 
 /// Returns the destination and key of a guest's next backup.
-pub(crate) fn next_location(cluster: &GuestCluster) -> Option<BackupLocation> {
-    let policy = cluster.spec.backup.as_ref()?;
+pub(crate) fn next_location(cluster: &ResolvedGuest) -> Option<BackupLocation> {
+    let policy = cluster.running.backup.as_ref()?;
     Some(BackupLocation {
         destination: policy.destination.clone(),
         key_secret: policy.key_secret.clone(),
@@ -35,7 +35,7 @@ pub(crate) fn next_location(cluster: &GuestCluster) -> Option<BackupLocation> {
 
 impl StorageChecks {
     /// Returns the result for the guest's current policy, unless it is older than `max_age`.
-    pub(crate) fn get(&self, cluster: &GuestCluster, max_age: Duration) -> Option<Storage> {
+    pub(crate) fn get(&self, cluster: &ResolvedGuest, max_age: Duration) -> Option<Storage> {
         let (checks, location) = (lock(&self.0), next_location(cluster)?);
         let check = checks.get(&NamespacedName::of(cluster))?;
         let age = monotonic().saturating_duration_since(check.time);

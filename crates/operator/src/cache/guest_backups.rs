@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use guestcluster_api::backup::{FILE_ANNOTATION, GuestClusterBackup, VELERO_RESTORE};
 use guestcluster_api::labels;
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::features::backup;
 use guestcluster_planner::model::backup::BackupState;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::clock::now;
 use guestcluster_runtime::store::NamespacedName;
 use k8s_openapi::api::core::v1::Pod;
@@ -73,9 +73,9 @@ impl Stores {
     }
 
     /// Returns `None` without `spec.backup`, or until the backups are listed.
-    pub(crate) fn backup_state(&self, cluster: &GuestCluster) -> Option<BackupState> {
+    pub(crate) fn backup_state(&self, cluster: &ResolvedGuest) -> Option<BackupState> {
         cluster
-            .spec
+            .running
             .backup
             .as_ref()
             .filter(|_| self.backups.is_ready())?;

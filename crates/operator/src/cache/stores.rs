@@ -9,7 +9,6 @@ use guestcluster_api::class::GuestClusterClass;
 use guestcluster_api::host_maintenance::HostMaintenance;
 use guestcluster_api::labels;
 use guestcluster_api::rollout::GuestClusterRollout;
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_external_apis::cdi::{Cdi, DataVolume, StorageProfile};
 use guestcluster_external_apis::core::{HostNode, LauncherPod, SlimService, SlimVolume};
 use guestcluster_external_apis::gateway::TlsRoute;
@@ -18,11 +17,12 @@ use guestcluster_external_apis::kubevirt::{
     VirtualMachineInstanceMigration,
 };
 use guestcluster_external_apis::snapshot::VolumeSnapshot;
-use guestcluster_planner::model::desired::InForce;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_planner::model::volumes::missing_gates;
 use guestcluster_runtime::clock::monotonic;
 use guestcluster_runtime::expectations::Expectations;
 use guestcluster_runtime::store::{NamespacedName, Store, Unreadable};
+use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, Pod, ResourceQuota, Secret};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::scheduling::v1::PriorityClass;
@@ -37,8 +37,10 @@ use crate::cache::views::{SlimServiceCidr, SlimSlice};
 /// The stores. Owned objects are indexed by cluster UID, because names can be reused.
 #[derive(Clone, Debug, Default)]
 pub struct Stores {
-    /// Guest clusters, with their effective specs.
-    pub clusters: Store<GuestCluster>,
+    /// Guest clusters, with their specs in force.
+    pub clusters: Store<ResolvedGuest>,
+    /// Their ControllerRevisions.
+    pub revisions: Store<ControllerRevision>,
     /// GuestClusterClasses. Not ready while the CRD is missing.
     pub classes: Store<GuestClusterClass>,
     /// GuestClusterRollouts. Not ready while the CRD is missing.
@@ -120,11 +122,6 @@ pub struct Stores {
 }
 
 impl Stores {
-    /// Returns a guest in a form that cannot be written back.
-    pub(crate) fn guest(&self, key: &NamespacedName) -> Option<InForce> {
-        self.clusters.get(key).map(InForce::assume)
-    }
-
     /// Returns the string at a JSON pointer into KubeVirt's `spec.configuration`.
     pub(crate) fn kubevirt_setting(&self, pointer: &str) -> Option<String> {
         self.kubevirts.fold(None, |found, kubevirt| {
@@ -158,6 +155,7 @@ impl Stores {
     pub(crate) fn expectations(&self) -> Expectations {
         Expectations::new()
             .with(&self.clusters)
+            .with(&self.revisions)
             .with(&self.vms)
             .with(&self.vmis)
             .with(&self.migrations)

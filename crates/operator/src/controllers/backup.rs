@@ -12,12 +12,12 @@ use guestcluster_api::backup::{
     BackupPhase, FILE_ANNOTATION, GuestClusterBackup, GuestClusterBackupStatus,
 };
 use guestcluster_api::labels;
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::features::backup::pod::Pods;
 use guestcluster_planner::features::backup::{
     Input, Step, Storage, Task, TaskPod, next_step, record, warning,
 };
 use guestcluster_planner::model::desired::Settings;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::apply::{Deleted, Target, Writer};
 use guestcluster_runtime::clock::{monotonic, now};
 use guestcluster_runtime::error::{Class, Classify};
@@ -108,7 +108,7 @@ impl Reconcile<'_> {
         pods.retain(|pod| guest_of_pod(pod).as_ref() == Some(&self.guest));
         let has_policy = cluster
             .as_ref()
-            .is_some_and(|cluster| cluster.spec.backup.is_some());
+            .is_some_and(|cluster| cluster.running.backup.is_some());
         if !has_policy {
             stores.backup_storage.forget(&self.guest);
         }
@@ -141,7 +141,7 @@ impl Reconcile<'_> {
     }
 
     /// Reads the Secrets and the PVC of the guest's policy, unless that was just done.
-    async fn storage(&self, cluster: Option<&GuestCluster>) -> Result<Storage, Error> {
+    async fn storage(&self, cluster: Option<&ResolvedGuest>) -> Result<Storage, Error> {
         let Some((cluster, location)) = cluster.zip(cluster.and_then(next_location)) else {
             return Ok(Storage::default());
         };

@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::fleet::baking::{self, Bake, BakeKey, Retention, Write};
 use guestcluster_planner::model::action::Blocker;
 use guestcluster_planner::model::desired::Settings;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::clock::{monotonic, now};
 use guestcluster_runtime::expectations::Expectations;
 use guestcluster_runtime::health::Health;
@@ -154,7 +154,7 @@ async fn write(
 fn publish(
     context: &Context<'_>,
     progress: &BTreeMap<BakeKey, Blocker>,
-    guests: &[&GuestCluster],
+    guests: &[&ResolvedGuest],
     queue: &Queue<NamespacedName>,
 ) {
     let before = std::mem::replace(&mut *lock(&context.bakes.progress), progress.clone());

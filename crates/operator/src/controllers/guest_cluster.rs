@@ -19,6 +19,7 @@ mod execute;
 mod gateway;
 mod guest_clients;
 pub(crate) mod health;
+mod history;
 mod isolation;
 mod load_balancers;
 mod networks;
@@ -38,7 +39,7 @@ use std::time::Duration;
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_planner::lifecycle::promotion::promote;
 use guestcluster_planner::model::action::Plan;
-use guestcluster_planner::model::desired::{Desired, Identity, InForce, SpecErrors};
+use guestcluster_planner::model::desired::{Desired, Identity, SpecErrors};
 use guestcluster_planner::model::observed::Observed;
 use guestcluster_planner::plan::{plan, plan_for_invalid_spec};
 use guestcluster_planner::report;
@@ -52,6 +53,7 @@ use crate::cache::stores::{STALE_CACHE_RETRY, is_behind};
 use crate::error::Error;
 use admission::Admission;
 pub(crate) use context::Controller;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use scope::{Execution, Reconcile, Scope};
 use state::ClusterState;
 use status::PROBE_RETRY;
@@ -83,7 +85,7 @@ impl Controller {
         if let Some(requeue) = Box::pin(admission.admit(key, &cluster)).await? {
             return Ok(requeue);
         }
-        let uid = Identity::of(&cluster).uid;
+        let uid = Identity::of(&*cluster).uid;
         if let Some(reason) = self.stores.unreadable(&uid) {
             return Err(Error::Unreadable(reason));
         }
@@ -103,7 +105,7 @@ impl Controller {
         outcome
     }
 
-    fn desired(&self, cluster: &InForce) -> (Desired, Option<SpecErrors>) {
+    fn desired(&self, cluster: &ResolvedGuest) -> (Desired, Option<SpecErrors>) {
         let (mut desired, errors) = Desired::parse_partial(cluster, &self.settings);
         architecture::select_for_guest(&self.stores, &mut desired);
         (desired, errors)
@@ -112,7 +114,7 @@ impl Controller {
     async fn plan_and_execute(
         &self,
         key: &NamespacedName,
-        cluster: &InForce,
+        cluster: &ResolvedGuest,
         state: &mut ClusterState,
     ) -> Result<Requeue, Error> {
         let (desired, errors) = self.desired(cluster);
@@ -135,6 +137,7 @@ impl Controller {
         }
         let began = monotonic();
         let mut observed = Box::pin(self.observe(&scope, state)).await;
+        Box::pin(self.keep_history(&scope, &observed.revisions)).await;
         let snapshots = &self.states.snapshots;
         let loan = observe::infra::add_hosts(&mut observed.infra, &self.stores, snapshots, &scope);
         let (now, started) = (now(), monotonic());

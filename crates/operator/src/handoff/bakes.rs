@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::fleet::baking::BakeKey;
 use guestcluster_planner::model::action::Blocker;
 use guestcluster_planner::model::baking::baked_specs;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::queue::Queue;
 use guestcluster_runtime::store::NamespacedName;
 
@@ -33,13 +33,13 @@ pub(crate) fn key() -> NamespacedName {
 }
 
 /// Returns whether the guest, or its restore, needs or keeps a baked image of this version.
-pub(crate) fn needs(cluster: &GuestCluster, version: &str) -> bool {
+pub(crate) fn needs(cluster: &ResolvedGuest, version: &str) -> bool {
     let mut listed = cluster.status.iter().flat_map(|status| &status.node_images);
     baked_specs(cluster).any(|spec| spec.version == version)
         || listed.any(|image| image.version == version)
 }
 
 /// Returns whether the guest needs any baked image.
-pub(crate) fn concerns(cluster: &GuestCluster) -> bool {
+pub(crate) fn concerns(cluster: &ResolvedGuest) -> bool {
     baked_specs(cluster).next().is_some()
 }

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_api::status::{GuestClusterStatus, MachineStatus};
 use guestcluster_planner::facts::n_plus_one;
 use guestcluster_planner::manifests::{template_hash, virtual_machine};
@@ -69,6 +70,7 @@ async fn snapshot(spare: &str) -> Snapshot {
 async fn a_preview_sees_the_hosts_and_what_the_guest_holds() {
     let (guest, client, snapshot) = (guest(), client("amd64"), snapshot("amd64").await);
     let desired = Desired::parse(&guest, &Settings::default()).unwrap();
+    let guest = guest.into();
     let observed = snapshot.observe(&client, &guest, &desired, snapshot.fleet_without(&[]));
     let infra = observed.await.unwrap().infra;
     let hosts: Vec<_> = infra.hosts.iter().map(|host| &host.name).collect();

@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::labels;
-use guestcluster_api::spec::{GuestCluster, Profile};
+use guestcluster_api::spec::Profile;
 use guestcluster_planner::facts::inventory::{self, Objects};
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::metrics::{Metrics, Sink};
 use guestcluster_runtime::queue::Queue;
 use guestcluster_runtime::store::NamespacedName;
@@ -62,7 +63,7 @@ fn maintenances(sink: &mut Sink<'_>, stores: &Stores) {
     }
 }
 
-fn totals(sink: &mut Sink<'_>, clusters: &[Arc<GuestCluster>]) {
+fn totals(sink: &mut Sink<'_>, clusters: &[Arc<ResolvedGuest>]) {
     let (mut by_ready, mut by_phase) = (BTreeMap::new(), BTreeMap::new());
     for cluster in clusters {
         let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
@@ -102,8 +103,8 @@ fn totals(sink: &mut Sink<'_>, clusters: &[Arc<GuestCluster>]) {
     }
 }
 
-fn cluster_health(sink: &mut Sink<'_>, clusters: &[Arc<GuestCluster>]) {
-    let mut per_cluster = |name, help, read: fn(&GuestCluster) -> Option<f64>| {
+fn cluster_health(sink: &mut Sink<'_>, clusters: &[Arc<ResolvedGuest>]) {
+    let mut per_cluster = |name, help, read: fn(&ResolvedGuest) -> Option<f64>| {
         for cluster in clusters {
             if let Some(value) = read(cluster) {
                 let key = NamespacedName::of(cluster.as_ref());
@@ -160,14 +161,14 @@ fn cluster_health(sink: &mut Sink<'_>, clusters: &[Arc<GuestCluster>]) {
 }
 
 /// A hibernated guest bakes nothing, and resumes without an image.
-fn lacks_image(cluster: &GuestCluster) -> Option<f64> {
+fn lacks_image(cluster: &ResolvedGuest) -> Option<f64> {
     let status = cluster.status.as_ref()?;
     let type_ = ConditionType::NodeImageAvailable.as_str();
     let is_missing = status
         .conditions
         .iter()
         .any(|c| c.type_ == type_ && c.status == "False");
-    (is_missing && status.initialised && !cluster.spec.hibernated).then_some(1.0)
+    (is_missing && status.initialised && !cluster.running.hibernated).then_some(1.0)
 }
 
 /// Emits one info series per VM, like kube-state-metrics, for joins with Pod and host metrics.
@@ -211,20 +212,21 @@ fn machines(sink: &mut Sink<'_>, stores: &Stores) {
 }
 
 /// Counts the control-plane machines that share a host.
-fn colocated(cluster: &GuestCluster) -> u32 {
+fn colocated(cluster: &ResolvedGuest) -> u32 {
     let status = cluster.status.iter();
     let machines = status.flat_map(|status| &status.control_plane.machines);
     let mut hosts = BTreeMap::<&String, u32>::new();
     for host in machines.filter_map(|machine| machine.host.as_ref()) {
         *hosts.entry(host).or_default() += 1;
     }
-    let is_lab = cluster.spec.profile == Profile::Lab;
+    let is_lab = cluster.running.profile == Profile::Lab;
     let shared = hosts.values().filter(|count| **count > 1 && !is_lab);
     shared.sum()
 }
 
 #[cfg(test)]
 mod tests {
+    use guestcluster_api::spec::GuestCluster;
     use serde_json::{from_value, json};
 
     use super::*;
@@ -240,7 +242,7 @@ mod tests {
         status.capacity.survives_host_loss = Some(true);
         let no_image = json!({ "type": "NodeImageAvailable", "status": "False", "lastTransitionTime": "2026-01-01T00:00:00Z" });
         (status.initialised, status.conditions) = (true, vec![from_value(no_image).unwrap()]);
-        let (metrics, clusters) = (Metrics::new("t"), [Arc::new(cluster)]);
+        let (metrics, clusters) = (Metrics::new("t"), [Arc::new(cluster.into())]);
         metrics.collect(move |sink| {
             totals(sink, &clusters);
             cluster_health(sink, &clusters);

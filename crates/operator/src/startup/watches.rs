@@ -2,7 +2,7 @@
 //!
 //! | Kind | Cached | Enqueues |
 //! |---|---|---|
-//! | GuestCluster | full, with the effective spec | itself, maintenances, classes |
+//! | GuestCluster | full, with the spec in force | itself, maintenances, classes |
 //! | GuestClusterClass | full | itself, its guests |
 //! | GuestClusterRollout | full | its class, the guests that it is updating |
 //! | HostMaintenance | full | maintenances, GuestClusters and Clusters with machines on the host |
@@ -13,6 +13,7 @@
 //! | DataVolume | partial, owned | owner, or the whole namespace for a golden image; bakes and the guests of its version for a node image |
 //! | PVC of an image | metadata | the same as its DataVolume |
 //! | VolumeSnapshot | partial, owned | its guest and that guest's backups |
+//! | ControllerRevision | metadata, and a spec that status has no room for; owned | owner |
 //! | PV | `claimRef` and node affinity | owner of the PVC |
 //! | PVC, Secret, NetworkPolicy | metadata, owned | owner |
 //! | Deployment, ServiceAccount, Role, RoleBinding, MachineSet, Machine, TLSRoute | partial, owned | owner |
@@ -36,11 +37,9 @@ use futures::future::BoxFuture;
 use guestcluster_api::backup::GuestClusterBackup;
 use guestcluster_api::host_maintenance::HostMaintenance;
 use guestcluster_api::labels;
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_external_apis::cdi::DataVolume;
 use guestcluster_external_apis::core::{HostNode, LauncherPod, SlimVolume};
 use guestcluster_external_apis::kubevirt::KubeVirt;
-use guestcluster_planner::model::revision::put_in_force;
 use guestcluster_runtime::error::is_absent;
 use guestcluster_runtime::queue::Queue;
 use guestcluster_runtime::store::{NamespacedName, Store, Watch};
@@ -55,11 +54,12 @@ use crate::cache::host_pod::{self, HostPod};
 use crate::cache::stores::Stores;
 use crate::cache::sync::SyncGate;
 use crate::cache::views::{slim, slim_volume};
-use crate::cache::{backups, isolation, load_balancing};
+use crate::cache::{backups, isolation, load_balancing, revisions};
 use crate::controllers::guest_cluster::state::ClusterStates;
 use crate::infra_api::Cached;
 use crate::n_plus_one::Analyzer;
 use crate::timing::DEBOUNCE;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use triggers::{HostChanges, Triggers};
 
 /// A class is enqueued by every change of its guests.
@@ -169,7 +169,7 @@ impl Watches {
         capi_machines: &CapiMachines,
         installed: Installed,
     ) -> Self {
-        let clusters = Watch::new(Api::all(client.clone())).slim(put_in_force);
+        let clusters = Watch::new(Api::all(client.clone()));
         let (clusters, clusters_feed) = clusters.split();
         let maintenances = Watch::new(Api::<HostMaintenance>::all(client.clone()));
         let (maintenances, maintenances_feed) = maintenances.split();
@@ -192,7 +192,7 @@ impl Watches {
         builder.gate("GuestCluster", &clusters);
         builder.feeds.push(
             clusters_feed
-                .run(move |c: &GuestCluster| triggers.cluster(c))
+                .run(move |c: &ResolvedGuest| triggers.cluster(c))
                 .boxed(),
         );
         if installed.maintenance {
@@ -225,7 +225,7 @@ struct Builder<'a> {
 impl Builder<'_> {
     fn stores(
         &mut self,
-        clusters: Store<GuestCluster>,
+        clusters: Store<ResolvedGuest>,
         maintenances: Store<HostMaintenance>,
         installed: Installed,
     ) -> Stores {
@@ -251,6 +251,11 @@ impl Builder<'_> {
             network_policies: self.packed(Triggers::child, true),
             foreign_policies: self.add(foreign_policies, true, Triggers::in_namespace),
             host_addresses: isolation::HostAddresses::default(),
+            revisions: self.add(
+                self.owned_watch().slim(revisions::slim).packed(),
+                true,
+                Triggers::child,
+            ),
             claims: self.packed(Triggers::child, true),
             secrets: self.packed(Triggers::child, true),
             services: self.packed(Triggers::child, true),

@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 use super::Context;
 use crate::model::desired::Desired;
 use crate::model::digest::digest;
-use crate::model::newer_settings::{WAITING_POOL, is_known};
+use crate::model::migrate;
+use crate::model::newer_settings::is_known;
 use crate::model::observed::Observed;
 
 /// Returns the next `status.newerSettings`. Once set it stays, so if only the record has it, an
@@ -74,7 +75,7 @@ pub(crate) fn status(
 fn missing(before: &[String], present: &BTreeSet<String>, must_stay: bool) -> BTreeSet<String> {
     let gone = before
         .iter()
-        .filter(|path| !present.contains(*path) && *path != WAITING_POOL);
+        .filter(|path| !present.contains(*path) && migrate::is_setting(path));
     gone.filter(|path| must_stay || !is_known(path))
         .cloned()
         .collect()

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::spec::{GuestCluster, Security};
+use guestcluster_api::spec::Security;
 
 use crate::model::observed::{Secret, Service};
+use crate::model::resolved::ResolvedGuest;
 
 /// Returns whether certificate requests need an answer. Old kubelets ask until they are replaced.
 pub fn needs_requests(security: &Security, secrets: &BTreeMap<String, Secret>) -> bool {
@@ -14,9 +15,9 @@ pub fn needs_requests(security: &Security, secrets: &BTreeMap<String, Secret>) -
 
 /// Returns whether LoadBalancer Services need a status. A restore can bring back the address of a
 /// mirror that was deleted since.
-pub fn needs_services(cluster: &GuestCluster, services: &BTreeMap<String, Service>) -> bool {
+pub fn needs_services(cluster: &ResolvedGuest, services: &BTreeMap<String, Service>) -> bool {
     let mut restores = cluster.status.iter().flat_map(|status| &status.restore);
-    cluster.spec.load_balancers.enabled
+    cluster.running.load_balancers.enabled
         || services
             .values()
             .any(|service| service.mirrored_ports.is_some())

@@ -120,16 +120,21 @@ pub(super) fn is_urgent(context: &Context<'_>, machine: &MachineView<'_>) -> boo
     });
     is_too_new
         || certificate.is_some_and(|own| own.not_after.duration_since(context.now) < reserve)
-        || accepts_removed_provider(context, machine)
+        || has_old_sign_in(context, machine)
         || removal::is_made_by_restore(context, machine)
         || has_lost_endpoint(context, machine)
 }
 
-/// Removing an identity provider is a revocation, which only a new API server completes.
-fn accepts_removed_provider(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+/// Only new API servers complete the removal of an identity provider, or let its new groups be bound.
+fn has_old_sign_in(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     machine.role == Role::ControlPlane
         && context.matches_template(machine) == Some(false)
-        && is_provider_removed(&context.desired.control_plane, context.previous)
+        && (is_provider_removed(&context.desired.control_plane, context.previous)
+            || context
+                .previous
+                .revision
+                .iter()
+                .any(|own| own.changes_sign_in))
 }
 
 /// After an edit of the host, the old one still works. After a change of address, it does not.

@@ -20,14 +20,14 @@ use guestcluster_api::backup::{
     BackupLocation, BackupPhase, BackupPolicy, FILE_ANNOTATION, FILE_SUFFIX, GuestClusterBackup,
     GuestClusterBackupStatus, VolumeSnapshots,
 };
-use guestcluster_api::operations::{Activity, Mode, Signals};
-use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::operations::{Activity, Mode};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 
 use crate::model::backup::TIMEOUT;
 use crate::model::desired::Identity;
+use crate::model::resolved::ResolvedGuest;
 use crate::model::time::after;
 
 pub use health::state;
@@ -47,7 +47,7 @@ const MANUAL: &str = "manual";
 #[derive(Debug)]
 pub struct Input<'a> {
     /// The guest.
-    pub cluster: Option<&'a GuestCluster>,
+    pub cluster: Option<&'a ResolvedGuest>,
     /// The backups that name the guest, oldest first.
     pub backups: &'a [&'a GuestClusterBackup],
     /// Their Pods.
@@ -77,7 +77,7 @@ pub enum Step<'a> {
 
 /// Returns the next step. Without one, plan again after a change or at the next full minute.
 pub fn next_step<'a>(input: &Input<'a>, storage: &Storage) -> Option<Step<'a>> {
-    if input.cluster.is_some_and(|cluster| cluster.spec.paused) {
+    if input.cluster.is_some_and(|cluster| cluster.running.paused) {
         return None;
     }
     // A Pod on a failed host can be terminating indefinitely.
@@ -142,8 +142,8 @@ fn acknowledge_edit(backup: &GuestClusterBackup) -> Option<Step<'_>> {
 }
 
 /// Returns why no backup may start or be deleted.
-fn on_hold(cluster: &GuestCluster) -> Option<String> {
-    let (signals, status) = (Signals::of(cluster), cluster.status.as_ref());
+fn on_hold(cluster: &ResolvedGuest) -> Option<String> {
+    let (signals, status) = (cluster.signals(), cluster.status.as_ref());
     let is_up = status.is_some_and(|status| status.initialised && status.version.is_some());
     let is_serving = is_up && status.is_some_and(|status| status.control_plane.ready > 0);
     // A resume or a restore can be blocked for long while the guest serves.
@@ -286,7 +286,7 @@ fn admit<'a>(
     input: &Input<'a>,
     name: &str,
     trigger: &str,
-) -> Result<(&'a GuestCluster, &'a BackupPolicy), String> {
+) -> Result<(&'a ResolvedGuest, &'a BackupPolicy), String> {
     let stored = input.backups.iter().filter(|backup| {
         phase(backup) == BackupPhase::Completed && history::trigger(backup).is_none()
     });
@@ -297,7 +297,7 @@ fn admit<'a>(
     }
     input
         .cluster
-        .and_then(|cluster| Some((cluster, cluster.spec.backup.as_ref()?)))
+        .and_then(|cluster| Some((cluster, cluster.running.backup.as_ref()?)))
         .ok_or_else(|| format!("GuestCluster {name} does not exist or has no spec.backup"))
 }
 
@@ -305,7 +305,7 @@ fn remove<'a>(input: &Input<'a>, backup: &'a GuestClusterBackup) -> Option<Step<
     // Until a restore has ended, any backup may still be needed.
     if input
         .cluster
-        .is_some_and(|cluster| Signals::of(cluster).hold(Activity::Retention).is_some())
+        .is_some_and(|cluster| cluster.signals().hold(Activity::Retention).is_some())
     {
         return None;
     }

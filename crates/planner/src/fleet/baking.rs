@@ -7,13 +7,13 @@ mod retention;
 use std::collections::BTreeMap;
 
 use guestcluster_api::conditions::Reason;
-use guestcluster_api::spec::GuestCluster;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::model::action::{Blocker, Object};
 use crate::model::baking::{Claim, NodeImage};
 use crate::model::desired::Settings;
 use crate::model::observed::Infra;
+use crate::model::resolved::ResolvedGuest;
 
 pub use builder::Builder;
 pub use retention::{Quotas, Retention};
@@ -82,7 +82,7 @@ pub struct BakePlan<'a> {
 pub fn plan<'a>(
     settings: &Settings,
     infra: &Infra,
-    guests: &[&GuestCluster],
+    guests: &[&ResolvedGuest],
     images: &'a [(NodeImage, Option<Builder>)],
     now: Timestamp,
 ) -> BakePlan<'a> {

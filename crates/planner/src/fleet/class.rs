@@ -1,8 +1,7 @@
 //! Decides which effective spec a guest with a class runs.
 //!
-//! [`admit`] computes `status.class`, and
-//! [`put_in_force`](crate::model::revision::put_in_force) applies it. The
-//! rest of the planner sees only effective specs.
+//! [`admit`] computes `status.class`, and [`ResolvedGuest`] applies it. The rest of the planner sees
+//! only effective specs.
 
 mod bounds;
 pub(crate) mod condition;
@@ -12,6 +11,7 @@ mod merge;
 mod quota;
 mod restore;
 pub mod rollout;
+pub mod sequence;
 mod status;
 mod update;
 
@@ -29,6 +29,7 @@ use kube::ResourceExt;
 use serde_json::json;
 
 use crate::model::desired::{Desired, Settings};
+use crate::model::resolved::ResolvedGuest;
 use update::check_update;
 
 pub use merge::{Merged, merge};
@@ -38,7 +39,7 @@ pub use status::class_status;
 /// The inputs of [`admit`].
 pub struct Admission<'a> {
     /// The guest.
-    pub cluster: &'a GuestCluster,
+    pub cluster: &'a ResolvedGuest,
     /// Metadata of its namespace.
     pub namespace: &'a ObjectMeta,
     /// The class that the spec names, if it exists.
@@ -46,7 +47,7 @@ pub struct Admission<'a> {
     /// Move the guest to the class's current revision.
     pub update: bool,
     /// Lists the guests of the namespace's tenant, with their effective specs.
-    pub tenant_guests: &'a dyn Fn() -> Vec<Arc<GuestCluster>>,
+    pub tenant_guests: &'a dyn Fn() -> Vec<Arc<ResolvedGuest>>,
     /// The current time.
     pub now: Timestamp,
 }
@@ -67,8 +68,8 @@ fn offered(namespace: &ObjectMeta) -> Option<Vec<&str>> {
 }
 
 /// Returns whether the guest's spec takes effect only through [`admit`].
-pub fn needs_admission(cluster: &GuestCluster, namespace: &ObjectMeta) -> bool {
-    cluster.class().is_some() || cluster.spec.class_ref.is_some() || offered(namespace).is_some()
+pub fn needs_admission(cluster: &ResolvedGuest, namespace: &ObjectMeta) -> bool {
+    cluster.class().is_some() || cluster.running.class_ref.is_some() || offered(namespace).is_some()
 }
 
 /// Returns the guest's next `status.class`. A rejection keeps the previous effective spec.
@@ -86,12 +87,12 @@ pub fn admit_existing(input: &Admission<'_>, tenant: Option<&str>) -> Option<App
     if let Some(frozen) = frozen(cluster) {
         return Some(frozen);
     }
-    let decide = |cluster: &GuestCluster| decide(&Admission { cluster, ..*input }, tenant);
+    let decide = |cluster: &ResolvedGuest| decide(&Admission { cluster, ..*input }, tenant);
     edit::track(cluster, decide)
 }
 
 fn decide(input: &Admission<'_>, tenant: Option<&str>) -> Option<AppliedClass> {
-    let (cluster, requested) = (input.cluster, input.cluster.requested_spec());
+    let (cluster, requested) = (input.cluster, &*input.cluster.requested);
     let previous = cluster.class().cloned().unwrap_or_default();
     // Merging only after a change keeps a newer operator from altering the result.
     let is_current =
@@ -114,8 +115,8 @@ fn decide(input: &Admission<'_>, tenant: Option<&str>) -> Option<AppliedClass> {
 
 /// Returns the `status.class` of a paused guest that has an effective spec. Accepting an edit
 /// would release quota that the machines still use.
-pub fn frozen(cluster: &GuestCluster) -> Option<AppliedClass> {
-    let class = cluster.class().filter(|_| cluster.spec.paused);
+pub fn frozen(cluster: &ResolvedGuest) -> Option<AppliedClass> {
+    let class = cluster.class().filter(|_| cluster.running.paused);
     let mut class = class
         .filter(|class| class.effective_spec.is_some())?
         .clone();
@@ -127,12 +128,12 @@ pub fn frozen(cluster: &GuestCluster) -> Option<AppliedClass> {
 }
 
 /// Returns the guest's `status.class` with a rejection.
-pub fn reject(cluster: &GuestCluster, reason: Reason, message: &str) -> AppliedClass {
-    let decide = |cluster: &GuestCluster| Some(with_rejection(cluster, reason, message));
+pub fn reject(cluster: &ResolvedGuest, reason: Reason, message: &str) -> AppliedClass {
+    let decide = |cluster: &ResolvedGuest| Some(with_rejection(cluster, reason, message));
     edit::track(cluster, decide).unwrap_or_else(|| with_rejection(cluster, reason, message))
 }
 
-fn with_rejection(cluster: &GuestCluster, reason: Reason, message: &str) -> AppliedClass {
+fn with_rejection(cluster: &ResolvedGuest, reason: Reason, message: &str) -> AppliedClass {
     AppliedClass {
         observed_generation: cluster.metadata.generation,
         rejection: Some(Rejection {
@@ -149,8 +150,8 @@ pub fn preview(
     cluster: &GuestCluster,
     class: Option<&GuestClusterClass>,
     namespace: Option<&ObjectMeta>,
-) -> Result<GuestCluster, String> {
-    let requested = cluster.requested_spec();
+) -> Result<ResolvedGuest, String> {
+    let requested = &cluster.spec;
     let assumed = ObjectMeta {
         name: requested.tenant.clone().or_else(|| cluster.namespace()),
         annotations: requested
@@ -167,7 +168,7 @@ pub fn preview(
     };
     result.metadata.generation = Some(0);
     let next = admit(&Admission {
-        cluster: &result,
+        cluster: &ResolvedGuest::as_promoted(result.clone()),
         namespace: namespace.unwrap_or(&assumed),
         class,
         update: false,
@@ -182,13 +183,12 @@ pub fn preview(
     if next.as_ref() != cluster.class() {
         result.status.get_or_insert_default().class = next.map(Box::new);
     }
-    result.apply_class();
-    Ok(result)
+    Ok(ResolvedGuest::as_promoted(result))
 }
 
 type Checked<T> = Result<T, (Reason, String)>;
 
-fn has_machines(cluster: &GuestCluster) -> bool {
+fn has_machines(cluster: &ResolvedGuest) -> bool {
     let status = cluster.status.as_ref();
     status.is_some_and(|status| status.initialised || status.control_plane.last_ordinal > 0)
 }
@@ -196,7 +196,7 @@ fn has_machines(cluster: &GuestCluster) -> bool {
 /// A guest that had machines before its namespace was tied to classes keeps its spec of that time.
 fn without_class(input: &Admission<'_>, previous: AppliedClass) -> Checked<Option<AppliedClass>> {
     let cluster = input.cluster;
-    let spec = cluster.requested_spec().clone().without_operations();
+    let spec = GuestClusterSpec::clone(&cluster.requested).without_operations();
     let Some(offered) = offered(input.namespace) else {
         return check_update(cluster, &spec).map(|()| None);
     };
@@ -236,15 +236,15 @@ fn with_class(
             format!("Class {name} (revision {}): {errors}", revision.revision),
         )
     };
-    let merged = merge(input.cluster.requested_spec(), &revision)
+    let merged = merge(&*input.cluster.requested, &revision)
         .map_err(|errors| violation(errors.to_string()))?;
     let (mut spec, before) = (merged.spec, previous.spec());
     let bounds = bounds::Bounds(&revision.allowed_overrides);
-    let grows = bounds.check_growth(before.as_ref(), input.cluster.requested_spec());
+    let grows = bounds.check_growth(before.as_ref(), &*input.cluster.requested);
     grows.map_err(violation)?;
     let tenant = tenant_of(input.namespace);
     let label = labelled.unwrap_or(tenant);
-    spec.tenant = match (&before, &input.cluster.requested_spec().tenant) {
+    spec.tenant = match (&before, &input.cluster.requested.tenant) {
         // Every machine has this label, so relabelling the namespace must not change it.
         (Some(before), _) => before.tenant.clone(),
         (None, Some(other)) if other != label => {
@@ -329,7 +329,7 @@ fn revision(
 }
 
 /// Returns an effective spec as JSON, if the planner can use it.
-fn encode(cluster: &GuestCluster, spec: &GuestClusterSpec) -> Result<String, String> {
+fn encode(cluster: &ResolvedGuest, spec: &GuestClusterSpec) -> Result<String, String> {
     let alone = GuestCluster::new(&cluster.name_any(), spec.clone());
     let desired =
         Desired::parse(&alone, &Settings::default()).map_err(|errors| errors.to_string())?;

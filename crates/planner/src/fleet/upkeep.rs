@@ -4,7 +4,6 @@ use guestcluster_api::class::GuestClusterClass;
 use guestcluster_api::conditions::{ConditionType, Reason};
 use guestcluster_api::names;
 use guestcluster_api::requests::Request;
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_api::status::MachineStatus;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::tz::Offset;
@@ -12,6 +11,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 
 use crate::facts::machines::{Phase, recorded};
+use crate::model::resolved::ResolvedGuest;
 
 /// When an image is old, unless a class sets a maximum age.
 const OLD_IMAGE: SignedDuration = SignedDuration::from_hours(90 * 24);
@@ -44,7 +44,7 @@ impl Concern {
 
 /// Returns the concerns of a guest that has its spec in force.
 pub fn concerns(
-    guest: &GuestCluster,
+    guest: &ResolvedGuest,
     class: Option<&GuestClusterClass>,
     now: Timestamp,
 ) -> Vec<Concern> {
@@ -52,7 +52,7 @@ pub fn concerns(
         .and_then(max_image_age)
         .map_or(OLD_IMAGE, |age| age * 2);
     let all = [
-        (Concern::Paused, guest.spec.paused),
+        (Concern::Paused, guest.running.paused),
         (
             Concern::AddonsNotReady,
             condition(guest, ConditionType::AddonsReady, "False").is_some(),
@@ -87,9 +87,9 @@ pub fn concerns(
 
 /// While a rollout should advance, returns a number that changes when a machine joins or is removed.
 /// Replacements that never join leave it alone.
-pub fn rollout_progress(guest: &GuestCluster) -> Option<u32> {
+pub fn rollout_progress(guest: &ResolvedGuest) -> Option<u32> {
     condition(guest, ConditionType::UpToDate, "False")
-        .filter(|_| is_running(guest) && !guest.spec.paused && !awaits_window(guest))?;
+        .filter(|_| is_running(guest) && !guest.running.paused && !awaits_window(guest))?;
     let (name, status) = (guest.metadata.name.as_ref()?, guest.status.as_ref()?);
     let workers = status
         .workers
@@ -104,7 +104,7 @@ pub fn rollout_progress(guest: &GuestCluster) -> Option<u32> {
 }
 
 /// Returns the machines that are being removed, evicted from their hosts, or restarted.
-pub fn draining(guest: &GuestCluster) -> impl Iterator<Item = &str> {
+pub fn draining(guest: &ResolvedGuest) -> impl Iterator<Item = &str> {
     // An unmanaged machine has a blocked eviction even if nobody drains its host.
     let mut conditions = guest.status.iter().flat_map(|status| &status.conditions);
     let lacks_host = conditions.any(|c| c.reason == Reason::NoOtherHost.as_str());
@@ -121,18 +121,18 @@ pub fn draining(guest: &GuestCluster) -> impl Iterator<Item = &str> {
         .map(|machine| &*machine.name)
 }
 
-fn awaits_restart(guest: &GuestCluster, machine: &MachineStatus) -> bool {
+fn awaits_restart(guest: &ResolvedGuest, machine: &MachineStatus) -> bool {
     let key = format!("{}{}", Request::Restart.prefix(), machine.name);
     let requested = guest.annotations().get(&key);
     requested.is_some()
-        && requested == Request::Restart.value(guest, &machine.name)
+        && requested == guest.request_value(Request::Restart, &machine.name)
         && machine.phase != Phase::Stopped.as_str()
         && is_running(guest)
 }
 
-pub(super) fn image_time(guest: &GuestCluster) -> Option<Timestamp> {
+pub(super) fn image_time(guest: &ResolvedGuest) -> Option<Timestamp> {
     let time = guest.status.as_ref()?.node_image_time.as_ref()?;
-    guest.spec.image.is_baked().then_some(time.0)
+    guest.running.image.is_baked().then_some(time.0)
 }
 
 pub(super) fn max_image_age(class: &GuestClusterClass) -> Option<SignedDuration> {
@@ -140,13 +140,13 @@ pub(super) fn max_image_age(class: &GuestClusterClass) -> Option<SignedDuration>
     Some(SignedDuration::from_hours(24 * i64::from(days)))
 }
 
-pub(super) fn awaits_window(guest: &GuestCluster) -> bool {
+pub(super) fn awaits_window(guest: &ResolvedGuest) -> bool {
     condition(guest, ConditionType::UpToDate, "False")
         .is_some_and(|c| c.reason == Reason::AwaitingWindow.as_str())
 }
 
 fn condition<'a>(
-    guest: &'a GuestCluster,
+    guest: &'a ResolvedGuest,
     type_: ConditionType,
     status: &str,
 ) -> Option<&'a Condition> {
@@ -154,7 +154,7 @@ fn condition<'a>(
     conditions.find(|c| c.type_ == type_.as_str() && c.status == status)
 }
 
-fn is_running(guest: &GuestCluster) -> bool {
+fn is_running(guest: &ResolvedGuest) -> bool {
     guest
         .status
         .as_ref()
@@ -162,9 +162,9 @@ fn is_running(guest: &GuestCluster) -> bool {
         && condition(guest, ConditionType::Hibernated, "True").is_none()
 }
 
-fn is_renewal_due(guest: &GuestCluster, now: Timestamp) -> bool {
+fn is_renewal_due(guest: &ResolvedGuest, now: Timestamp) -> bool {
     let life = guest
-        .spec
+        .running
         .control_plane
         .certificate_validity_period
         .parse::<SignedDuration>();
@@ -177,7 +177,7 @@ fn is_renewal_due(guest: &GuestCluster, now: Timestamp) -> bool {
         .is_some_and(|(expiry, life)| expiry.0.duration_since(now) < life / 3)
 }
 
-fn is_unsupported(guest: &GuestCluster, class: &GuestClusterClass, now: Timestamp) -> bool {
+fn is_unsupported(guest: &ResolvedGuest, class: &GuestClusterClass, now: Timestamp) -> bool {
     let today = Offset::UTC.to_datetime(now).date();
     let ends = class.spec.end_of_support.iter();
     let mut ended = ends.filter(|end| end.date.parse().is_ok_and(|date| today >= date));

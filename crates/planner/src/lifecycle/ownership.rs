@@ -4,15 +4,13 @@
 //! lasting trace is that the dependents have lost their owner, so the CA Secrets of a live cluster
 //! must always have one.
 
-use std::collections::BTreeMap;
-
 use guestcluster_api::conditions::Reason;
-use guestcluster_api::updates::{ISSUER, hint, immutable_values};
-use serde_json::Value;
+use guestcluster_api::updates::{hint, immutable_values};
 
 use super::{Flow, PlanBuilder, record};
 use crate::facts::Context;
 use crate::model::action::{Action, CaKind, VersionedRef};
+use crate::model::migrate;
 use crate::model::observed::Predecessor;
 
 pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
@@ -47,24 +45,11 @@ fn take_back(context: &Context<'_>, plan: &mut PlanBuilder, predecessor: &Predec
         return;
     }
     let recorded = predecessor.immutable_spec.as_deref().unwrap_or_default();
-    let mut recorded: BTreeMap<String, Value> = serde_json::from_str(recorded).unwrap_or_default();
     let current = immutable_values(
         &context.desired.source.spec,
         &context.desired.identity.namespace,
     );
-    if !recorded.is_empty() {
-        recorded.entry(ISSUER.to_owned()).or_default();
-    }
-    // Earlier releases recorded these fields as one value.
-    if let Some(network) = recorded.remove("network") {
-        let field = |path: &&str| {
-            Some((
-                (*path).to_owned(),
-                network[path.strip_prefix("network.")?].clone(),
-            ))
-        };
-        recorded.extend(current.keys().filter_map(field));
-    }
+    let recorded = migrate::immutable_values(recorded, current.keys().copied());
     let changed: Vec<String> = recorded
         .iter()
         .filter(|(path, value)| current.get(path.as_str()).is_some_and(|now| now != *value))

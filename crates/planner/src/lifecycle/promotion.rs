@@ -1,23 +1,24 @@
 //! Decides when a candidate becomes the running revision (ADR 29).
 
+use guestcluster_api::class::MAX_RECORD_BYTES;
 use guestcluster_api::conditions::Reason;
 use guestcluster_api::names;
 use guestcluster_api::operations::Activity;
 use guestcluster_api::restore::Edit;
-use guestcluster_api::spec::GuestClusterSpec;
 use guestcluster_api::status::{GuestClusterStatus, Revision};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
-use super::{PlanBuilder, record};
-use crate::facts::preflight::{candidate_error, running_versions};
+use super::{PlanBuilder, history, record};
+use crate::facts::preflight::candidate_error;
 use crate::facts::{Context, revision};
 use crate::manifests;
+use crate::model::access;
 use crate::model::baking::is_restoring;
 use crate::model::desired::{Desired, Pool};
 use crate::model::observed::{Observed, Vm};
 use crate::model::revision::halves::template_digest;
-use crate::model::revision::{encode, inferred};
+use crate::model::revision::{encode, fits_record};
 use crate::model::version::{minor_release, parse_version};
 
 /// Returns a status that puts another spec in force. Write it and start again, before any plan.
@@ -31,13 +32,10 @@ pub fn promote(
         revision: Some(Box::new(revision)),
         ..previous.clone()
     };
-    let mut next = Revision::default();
-    if previous.revision.is_none() {
-        next.spec =
-            record::revision(desired, observed).filter(|text| is_current(text, observed, previous));
-        if next.spec.is_some() {
-            return Some(with(next));
-        }
+    if previous.revision.is_none()
+        && let Some(recorded) = record::revision(desired, observed)
+    {
+        return Some(with(recorded));
     }
     let (candidate, context) = (
         desired.candidate()?,
@@ -46,14 +44,8 @@ pub fn promote(
     if !is_due(&context, candidate) {
         return None;
     }
-    // Repeating a reverted edit is no revert.
-    let running = desired.source.running();
-    next.previous = running
-        .filter(|_| !is_revert(&context, candidate))
-        .map(template_digest);
-    (next.spec, next.since) = (encode(&candidate.source.spec), Some(Time(now)));
-    let mut status = with(next);
-    status.pinned_release = inferred::pinned_release(&candidate.source.spec);
+    let mut status = with(promoted(&context, candidate));
+    status.pinned_release = None;
     if let Some(image) = candidate
         .source
         .node_image
@@ -68,18 +60,30 @@ pub fn promote(
     Some(status)
 }
 
-/// An operator of an earlier release moves the machines on without updating the record.
-fn is_current(recorded: &str, observed: &Observed, status: &GuestClusterStatus) -> bool {
-    let Ok(spec) = serde_json::from_str::<GuestClusterSpec>(recorded) else {
-        return false;
-    };
-    let pools: Vec<_> = observed.vms.values().flat_map(|vm| &vm.meta.pool).collect();
-    let is_known = |name: &&String| {
-        *name == names::CONTROL_PLANE_POOL || spec.workers.iter().any(|pool| pool.name == **name)
-    };
-    let highest = running_versions(observed, status).map(|(_, highest)| highest);
-    (pools.iter().all(is_known) || spec.workers.iter().all(|pool| pools.contains(&&pool.name)))
-        && (highest <= parse_version(&spec.version) || is_restoring(&spec, status))
+fn promoted(context: &Context<'_>, candidate: &Desired) -> Revision {
+    let (source, next) = (&context.desired.source, &candidate.source.spec);
+    let before = context.previous.revision.as_deref();
+    // Machines of still earlier revisions may be left, and a revert gives their access again.
+    let mut withdrawn = access::withdrawn_from_machines(&source.spec, next);
+    let (earlier, given) = (
+        before.iter().flat_map(|own| &own.withdrawn),
+        access::given_by_machines(next),
+    );
+    withdrawn.extend(earlier.filter(|own| !given.contains(*own)).cloned());
+    // Repeating a reverted edit is no revert.
+    let running = source.running().filter(|_| !is_revert(context, candidate));
+    Revision {
+        spec: for_status(encode(next)),
+        since: Some(Time(context.now)),
+        previous: running.map(template_digest),
+        withdrawn: withdrawn.into_iter().collect(),
+        changes_sign_in: source.changes_sign_in || before.is_some_and(|own| own.changes_sign_in),
+        ..Revision::default()
+    }
+}
+
+fn for_status(text: String) -> Option<String> {
+    Some(text).filter(|text| text.len() <= MAX_RECORD_BYTES)
 }
 
 fn is_due(context: &Context<'_>, candidate: &Desired) -> bool {
@@ -183,10 +187,29 @@ pub(crate) fn status(
         .running()
         .filter(|_| initialised || previous.revision.is_some())?;
     let mut next = previous.revision.clone().unwrap_or_default();
-    next.lost = (next.lost || next.spec.is_none())
-        && desired.calendar().wait(now).is_some()
-        && !observed.vms.values().all(|vm| runs(vm, desired));
-    (next.spec, next.waiting) = (encode(running), desired.source.waiting().to_vec());
+    let are_current = |pool: Option<&str>| {
+        let mut vms = observed.vms.values();
+        vms.all(|vm| {
+            pool.is_some_and(|pool| vm.meta.pool.as_deref() != Some(pool)) || runs(vm, desired)
+        })
+    };
+    let is_kept = |name: &String| observed.revisions.iter().any(|own| own.name == *name);
+    let was_stored = next.spec.is_some() || next.stored_in.iter().any(is_kept);
+    next.lost =
+        (next.lost || !was_stored) && desired.calendar().wait(now).is_some() && !are_current(None);
+    if !next.withdrawn.is_empty() && are_current(None) {
+        next.withdrawn.clear();
+    }
+    next.changes_sign_in = next.changes_sign_in && !are_current(Some(names::CONTROL_PLANE_POOL));
+    let text = encode(running);
+    next.stored_in = if fits_record(&text) {
+        None
+    } else {
+        history::current_name(desired, &observed.revisions)
+            .cloned()
+            .or(next.stored_in)
+    };
+    (next.spec, next.waiting) = (for_status(text), desired.source.waiting().to_vec());
     Some(next)
 }
 

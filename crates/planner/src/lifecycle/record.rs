@@ -9,8 +9,7 @@ mod inherited;
 use std::collections::BTreeMap;
 
 use guestcluster_api::restore::{RestorePhase, RestoreStatus};
-use guestcluster_api::spec::GuestCluster;
-use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_api::status::{GuestClusterStatus, Revision};
 use guestcluster_api::updates::{ISSUER, immutable_values};
 use guestcluster_api::{labels, names};
 use serde_json::json;
@@ -21,6 +20,8 @@ use crate::model::access::is_unaccepted;
 use crate::model::action::{Action, Kind, VersionedRef};
 use crate::model::desired::Desired;
 use crate::model::observed::{Observed, Predecessor, Secret};
+use crate::model::resolved::ResolvedGuest;
+use crate::model::revision::{encode, fits_record};
 use inherited::Inherited;
 
 /// Returns the names of the Secrets that hold the record. No backup contains the second.
@@ -69,17 +70,30 @@ pub(crate) fn from_backup(status: &GuestClusterStatus) -> String {
     json!(Inherited::sizes(status)).to_string()
 }
 
-/// Like [`from_backup`], with what the backup's spec in force says about its data.
-pub fn for_recreation(saved: &GuestCluster) -> String {
+/// Like [`from_backup`], with what the backup's spec in force says about its data. With
+/// `keeps_waiting`, the guest starts with that spec, and the edit that waited waits again.
+pub fn for_recreation(saved: &ResolvedGuest, keeps_waiting: bool) -> String {
     let sizes = saved.status.as_ref().map(from_backup);
     let mut record = Inherited::parse(sizes.as_deref());
-    record.unencrypted = !saved.spec.encrypts_at_rest();
+    record.unencrypted = !saved.running.encrypts_at_rest();
+    if keeps_waiting {
+        record.revision = saved.revision().map(|spec| encode(spec));
+        record.waiting = saved.waiting().to_vec();
+    }
     json!(record).to_string()
 }
 
-/// Returns the copy of `status.revision.spec`.
-pub(super) fn revision(desired: &Desired, observed: &Observed) -> Option<String> {
-    Inherited::parse(stored(desired, observed).record.as_deref()).revision
+/// Returns whether an edit waits, and the record has room for the spec from before it.
+pub fn can_keep_waiting(saved: &ResolvedGuest) -> bool {
+    saved.candidate().is_some()
+        && saved
+            .revision()
+            .is_some_and(|spec| fits_record(&encode(spec)))
+}
+
+/// Returns the copy of `status.revision`.
+pub(super) fn revision(desired: &Desired, observed: &Observed) -> Option<Revision> {
+    Inherited::parse(stored(desired, observed).record.as_deref()).into_revision()
 }
 
 /// Returns whether the guest is being recreated from a backup that has no encryption key.

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use crate::model::resolved::ResolvedGuest;
 use guestcluster_api::names::CONTROL_PLANE_POOL;
-use guestcluster_api::spec::{ControlPlane, GroupBinding, GuestCluster, GuestClusterSpec, Oidc};
+use guestcluster_api::spec::{ControlPlane, GroupBinding, GuestClusterSpec, Oidc};
 use guestcluster_api::status::GuestClusterStatus;
 use k8s_openapi::api::rbac::v1::{ClusterRoleBinding, Subject};
 use serde_json::{Value, json};
-
-use super::revision::candidate;
 
 /// How much of an SSH key a message shows.
 const KEY_CHARS: usize = 23;
@@ -85,38 +84,44 @@ pub(crate) fn is_provider_removed(settings: &ControlPlane, status: &GuestCluster
 }
 
 /// Returns whether the requested spec is not the one in force.
-fn is_waiting(cluster: &GuestCluster) -> bool {
-    cluster.status.iter().any(|own| own.edited_spec.is_some())
+fn is_waiting(cluster: &ResolvedGuest) -> bool {
+    cluster.after_restore().is_some()
         || cluster.class().is_some_and(|class| {
             class.rejection.is_some() || class.observed_generation != cluster.metadata.generation
         })
 }
 
 /// Returns whether an edit that is not in force removes the provider.
-pub(crate) fn has_held_provider_removal(cluster: &GuestCluster) -> bool {
+pub(crate) fn has_held_provider_removal(cluster: &ResolvedGuest) -> bool {
     let lacks_provider = |spec: &GuestClusterSpec| !has_provider(&spec.control_plane);
-    has_provider(&cluster.spec.control_plane)
-        && (candidate(cluster).is_some_and(lacks_provider)
+    has_provider(&cluster.running.control_plane)
+        && (cluster.candidate().is_some_and(lacks_provider)
             || (is_waiting(cluster)
-                && lacks_provider(cluster.requested_spec())
+                && lacks_provider(&*cluster.requested)
                 && !class_template(cluster).as_ref().is_some_and(sets_provider)))
 }
 
 /// Names the access that a waiting edit withdraws, and that the running spec still gives.
-pub(crate) fn withdrawn_by_candidate(cluster: &GuestCluster) -> Vec<String> {
-    let Some(next) = candidate(cluster) else {
+pub(crate) fn withdrawn_by_candidate(cluster: &ResolvedGuest) -> Vec<String> {
+    let Some(next) = cluster.candidate() else {
         return Vec::new();
     };
-    let running = &cluster.spec;
+    let running = &cluster.running;
     let mut bindings = group_bindings(cluster);
     bindings.retain(|own| !next.security.group_bindings.contains(own));
     let groups = bindings.iter();
     let groups = groups.map(|own| format!("group {} ({})", own.group, own.cluster_role));
-    let [old, new] = [running, next].map(|spec| spec.control_plane.oidc.as_ref());
-    let issuer = old.filter(|old| {
-        new.is_none_or(|new| (&new.issuer_url, &new.client_id) != (&old.issuer_url, &old.client_id))
-    });
-    let issuer = issuer.map(|old| format!("client {} of {}", old.client_id, old.issuer_url));
+    groups
+        .chain(withdrawn_from_machines(running, next))
+        .collect()
+}
+
+/// Names the access that machines of one spec give, and those of the next do not.
+pub(crate) fn withdrawn_from_machines(
+    running: &GuestClusterSpec,
+    next: &GuestClusterSpec,
+) -> BTreeSet<String> {
+    let issuer = issuer(running).filter(|old| Some(old) != issuer(next).as_ref());
     let (old, new) = (ssh_keys(running), ssh_keys(next));
     let is_withdrawn = |(pool, key): &&(&str, &str)| {
         let has_key = |(_, other): &(&str, &str)| other == key;
@@ -128,10 +133,27 @@ pub(crate) fn withdrawn_by_candidate(cluster: &GuestCluster) -> Vec<String> {
         .iter()
         .filter(is_withdrawn)
         .map(|(_, key)| describe_key(key));
-    groups
-        .chain(issuer)
-        .chain(keys.collect::<BTreeSet<_>>())
-        .collect()
+    issuer.into_iter().chain(keys).collect()
+}
+
+/// Names the access that machines of a spec give.
+pub(crate) fn given_by_machines(spec: &GuestClusterSpec) -> BTreeSet<String> {
+    let keys = ssh_keys(spec).into_iter().map(|(_, key)| describe_key(key));
+    issuer(spec).into_iter().chain(keys).collect()
+}
+
+fn issuer(spec: &GuestClusterSpec) -> Option<String> {
+    let oidc = spec.control_plane.oidc.as_ref()?;
+    Some(format!("client {} of {}", oidc.client_id, oidc.issuer_url))
+}
+
+/// Returns whether the candidate would give groups other members than they have now.
+pub(crate) fn changes_sign_in(cluster: &ResolvedGuest) -> bool {
+    let (old, new) = (
+        &cluster.running.control_plane,
+        &cluster.newest().control_plane,
+    );
+    has_provider(old) && sign_in(old) != sign_in(new)
 }
 
 /// Returns each pool with each key that opens its machines.
@@ -160,19 +182,34 @@ fn describe_key(key: &str) -> String {
 
 /// Returns the group bindings of the spec in force, without those that have been withdrawn. A
 /// withdrawal waits neither for the rest of its edit nor for the rollout that removes a provider.
-pub fn group_bindings(cluster: &GuestCluster) -> Vec<GroupBinding> {
-    let (spec, status) = (&cluster.spec, cluster.status.as_ref());
+pub fn group_bindings(cluster: &ResolvedGuest) -> Vec<GroupBinding> {
+    let (spec, status) = (&cluster.running, cluster.status.as_ref());
     if status.is_some_and(|status| is_provider_removed(&spec.control_plane, status))
         || has_held_provider_removal(cluster)
     {
         return Vec::new();
     }
     let mut bindings = spec.security.group_bindings.clone();
+    // An API server with the earlier settings would give a new group to other people.
+    if let Some(status) = status.filter(|own| own.revision.iter().any(|own| own.changes_sign_in)) {
+        let bound = status.access.iter().flat_map(|own| &own.bindings).flatten();
+        let prefix = spec
+            .control_plane
+            .oidc
+            .as_ref()
+            .and_then(|own| own.groups_prefix.as_deref());
+        bindings.retain(|own| {
+            let group = format!("{}{}", prefix.unwrap_or_default(), own.group);
+            bound
+                .clone()
+                .any(|bound| *bound == grant(&own.cluster_role, &group))
+        });
+    }
     if !bindings.is_empty() && is_waiting(cluster) {
         // A tenant cannot withdraw what its class sets.
         let template = class_template(cluster).unwrap_or_default();
         let fixed = template["security"]["groupBindings"].as_array();
-        let requested = &cluster.requested_spec().security.group_bindings;
+        let requested = &cluster.requested.security.group_bindings;
         bindings.retain(|own| {
             requested.contains(own) || fixed.is_some_and(|fixed| fixed.contains(&json!(own)))
         });
@@ -180,7 +217,7 @@ pub fn group_bindings(cluster: &GuestCluster) -> Vec<GroupBinding> {
     bindings
 }
 
-fn class_template(cluster: &GuestCluster) -> Option<Value> {
+fn class_template(cluster: &ResolvedGuest) -> Option<Value> {
     let mut definition: Value = cluster.class()?.definition.as_ref()?.parse().ok()?;
     definition.get_mut("template").map(Value::take)
 }
@@ -193,7 +230,7 @@ pub(crate) fn is_unaccepted(status: &GuestClusterStatus) -> bool {
 }
 
 /// Returns whether the guest has no spec in force, and is reconciled only to withdraw access.
-pub fn only_revokes(cluster: &GuestCluster) -> bool {
+pub fn only_revokes(cluster: &ResolvedGuest) -> bool {
     (cluster.metadata.deletion_timestamp.is_none() || cluster.is_protected())
         && cluster.status.as_ref().is_some_and(is_unaccepted)
 }

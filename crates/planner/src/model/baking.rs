@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use guestcluster_api::spec::{self, GuestCluster, GuestClusterSpec, Image, Toleration};
+use guestcluster_api::spec::{self, GuestClusterSpec, Image, Toleration};
 use guestcluster_api::status::{GuestClusterStatus, NodeImageStatus};
 use guestcluster_bootstrap::bake::Sources;
 use guestcluster_capacity::Quantity;
@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::action::Blocker;
 use super::observed::Disk;
 use super::version::parse_version;
+use crate::model::resolved::ResolvedGuest;
 
 const DISK_SIZE: &str = "8Gi";
 const BASE: &str = "quay.io/containerdisks/debian:13";
@@ -127,14 +128,9 @@ impl BakeSettings {
 }
 
 /// Returns those specs of a guest, also those that wait, that need a baked image.
-pub fn baked_specs(cluster: &GuestCluster) -> impl Iterator<Item = &GuestClusterSpec> {
-    let edited = cluster
-        .status
-        .iter()
-        .filter_map(|status| status.edited_spec.as_deref());
-    edited
-        .chain(super::revision::candidate(cluster))
-        .chain([&cluster.spec])
+pub fn baked_specs(cluster: &ResolvedGuest) -> impl Iterator<Item = &GuestClusterSpec> {
+    cluster
+        .possible_specs()
         .filter(|spec| spec.image.is_baked())
 }
 
@@ -173,8 +169,8 @@ pub(crate) fn before_upgrade<'a>(
 }
 
 /// Returns the image that new machines clone.
-pub(crate) fn in_force(cluster: &GuestCluster) -> Option<&NodeImageStatus> {
-    let spec = &cluster.spec;
+pub(crate) fn in_force(cluster: &ResolvedGuest) -> Option<&NodeImageStatus> {
+    let spec = &cluster.running;
     let status = cluster.status.as_ref().filter(|_| spec.image.is_baked())?;
     status
         .node_images

@@ -1,10 +1,9 @@
 //! The desired state: a parsed and validated GuestCluster spec.
 
-mod in_force;
 mod pool;
-mod read_only;
 mod requests;
 mod reservations;
+mod source;
 mod validation;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +16,10 @@ use guestcluster_api::spec::{
     AddonManifest, Binding, CapacityPolicy, CapacityScope, Cni, CoLocation, ControlPlane,
     DiskPolicy, Endpoint, GuestCluster, GuestClusterSpec, GuestNetwork, Image, Profile, Topology,
 };
+use guestcluster_api::status::GuestClusterStatus;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use kube::Resource;
+use kube::core::object::HasStatus;
 
 use super::autoscaling::Images;
 use super::backup::proxy::BackupProxy;
@@ -26,12 +28,12 @@ use super::cidr::Cidr;
 use super::default_images::DefaultImages;
 use super::gateway::Gateway;
 use super::load_balancers::limits::Limits;
+use super::resolved::ResolvedGuest;
 use super::site::helper_pods::HelperPods;
 use super::volumes::CsiSettings;
 
-pub use in_force::Source;
 pub use pool::{NodeSettings, Pool, placement_requirements};
-pub use read_only::InForce;
+pub use source::Source;
 
 /// Settings of the operator that a plan depends on.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -200,8 +202,8 @@ fn control_plane(spec: &GuestClusterSpec) -> ControlPlane {
     }
 }
 
-fn security(cluster: &GuestCluster) -> guestcluster_api::spec::Security {
-    let mut security = cluster.spec.security.clone();
+fn security(cluster: &ResolvedGuest) -> guestcluster_api::spec::Security {
+    let mut security = cluster.running.security.clone();
     security.group_bindings = super::access::group_bindings(cluster);
     security
 }
@@ -221,7 +223,7 @@ fn certificate_validity(spec: &GuestClusterSpec, errors: &mut Vec<String>) -> Si
         })
 }
 
-fn template_aliases(cluster: &GuestCluster) -> BTreeMap<String, String> {
+fn template_aliases(cluster: &ResolvedGuest) -> BTreeMap<String, String> {
     let status = cluster.status.as_ref();
     status
         .map(|status| status.template_aliases.clone())
@@ -237,16 +239,21 @@ impl Desired {
     /// Parses and validates a spec. Admission catches most errors, but an object may predate the
     /// current rules.
     pub fn parse(cluster: &GuestCluster, settings: &Settings) -> Result<Self, SpecErrors> {
+        Self::of(&ResolvedGuest::new(cluster.clone()), settings)
+    }
+
+    /// Like [`Self::parse`], for a guest that is resolved already.
+    pub fn of(cluster: &ResolvedGuest, settings: &Settings) -> Result<Self, SpecErrors> {
         let (desired, errors) = Self::parse_partial(cluster, settings);
         errors.map_or(Ok(desired), Err)
     }
 
-    /// Like [`Self::parse`], but also returns the usable part of an invalid spec.
+    /// Like [`Self::of`], but also returns the usable part of an invalid spec.
     pub fn parse_partial(
-        cluster: &GuestCluster,
+        cluster: &ResolvedGuest,
         settings: &Settings,
     ) -> (Self, Option<SpecErrors>) {
-        let spec = &cluster.spec;
+        let spec = &cluster.running;
         let mut errors = Vec::new();
         let mut parse_cidr = |path: &str, text: &str| {
             text.parse::<Cidr>().unwrap_or_else(|error| {
@@ -412,11 +419,10 @@ impl Identity {
     }
 
     /// Reads the identity of a GuestCluster.
-    pub fn of(cluster: &GuestCluster) -> Self {
-        let meta = &cluster.metadata;
+    pub fn of(cluster: &(impl Resource + HasStatus<Status = GuestClusterStatus>)) -> Self {
+        let meta = cluster.meta();
         let original = cluster
-            .status
-            .as_ref()
+            .status()
             .and_then(|status| status.original_uid.as_ref());
         Self {
             name: meta.name.clone().unwrap_or_default(),

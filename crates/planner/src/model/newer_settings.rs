@@ -3,18 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
+use crate::model::resolved::ResolvedGuest;
 use guestcluster_api::class::spec_schema;
 use guestcluster_api::labels;
-use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
+use guestcluster_api::spec::GuestClusterSpec;
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
 /// Each object in the spec of release 8f77208, followed by its fields. Every operator that reads
 /// `status.newerSettings` knows these, so they need no record. Never add to it.
 const BASELINE: &str = include_str!("newer_settings/baseline.txt");
-
-/// Recorded while a renamed pool waits. It stops an operator without revisions, which would delete the old pool.
-pub(crate) const WAITING_POOL: &str = "status.revision.waiting";
 
 /// The default of each other field of the schema, by path.
 static NEWER: LazyLock<BTreeMap<String, Value>> = LazyLock::new(|| {
@@ -52,23 +50,16 @@ pub(crate) struct Usage {
 }
 
 impl Usage {
-    pub(crate) fn of(cluster: &GuestCluster) -> Self {
-        let spec = super::revision::candidate(cluster).unwrap_or(&cluster.spec);
-        let (requested, effective) = (cluster.requested_spec(), in_use(spec));
-        let specs = cluster.status.iter().flat_map(|status| &status.specs);
-        let holds_pool = specs
-            .flat_map(|own| &own.waiting)
-            .any(|path| path.ends_with(']'));
+    pub(crate) fn of(cluster: &ResolvedGuest) -> Self {
+        let spec = cluster.candidate().unwrap_or(&cluster.running);
+        let (requested, effective) = (&*cluster.requested, in_use(spec));
         Self {
             requested: if requested == spec {
                 effective.clone()
             } else {
                 in_use(requested)
             },
-            effective: effective
-                .into_iter()
-                .chain(holds_pool.then(|| WAITING_POOL.to_owned()))
-                .collect(),
+            effective,
             consent: cluster.annotations().get(labels::DROP_SETTINGS).cloned(),
         }
     }

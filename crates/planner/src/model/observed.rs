@@ -80,6 +80,8 @@ pub struct Observed {
     pub networks: Networks,
     /// Secrets of this cluster, by name; never their content.
     pub secrets: BTreeMap<String, Secret>,
+    /// ControllerRevisions of this cluster, oldest first.
+    pub revisions: Vec<super::history::StoredRevision>,
     /// Validation errors of CA Secrets, by Secret name.
     pub damaged_secrets: BTreeMap<String, String>,
     /// Services of this cluster, by name.

@@ -1,58 +1,56 @@
 //! Derives the spec in force from a guest's stored revision and its candidate (ADR 29).
 
-pub(crate) mod halves;
-pub(crate) mod inferred;
-mod restore_patch;
+pub mod halves;
+pub(crate) mod restore_patch;
 
 use std::sync::Arc;
 
-use guestcluster_api::class::MAX_RECORD_BYTES;
 use guestcluster_api::restore::Edit;
-use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
-use guestcluster_api::status::Specs;
+use guestcluster_api::spec::GuestClusterSpec;
+use serde_json::json;
 
 use super::baking::is_restoring;
+use super::migrate;
+use super::resolved::ResolvedGuest;
 
-/// Replaces `spec` with the one that the guest runs. Outside a cache, use
-/// [`InForce`](super::desired::InForce), which cannot be written back.
-pub fn put_in_force(cluster: &mut GuestCluster) {
-    cluster.apply_class();
-    if let Some((spec, edited, specs)) = resolve(cluster)
-        && let Some(status) = &mut cluster.status
-    {
-        cluster.spec = spec;
-        (status.edited_spec, status.specs) = (edited.map(Arc::new), Some(Arc::new(specs)));
-    }
+/// All annotations of an object may have 256 KiB.
+const MAX_RECORDED_BYTES: usize = 128 * 1024;
+
+/// The specs beside the one in force.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Specs {
+    /// The newest accepted spec, without the edit of a restore that has not completed.
+    pub(crate) candidate: GuestClusterSpec,
+    /// The stored revision's machines, with the candidate's live half.
+    pub(crate) revision: Arc<GuestClusterSpec>,
+    /// The fields in which those two differ.
+    pub(crate) waiting: Vec<String>,
+    /// What a restore with an edit would build.
+    pub(crate) after_restore: Option<GuestClusterSpec>,
 }
 
-/// Returns the spec in force, the one that a restore would build, and their sources.
-fn resolve(cluster: &GuestCluster) -> Option<(GuestClusterSpec, Option<GuestClusterSpec>, Specs)> {
-    let status = cluster
-        .status
-        .as_ref()
-        .filter(|_| cluster.has_effective_spec())?;
-    let accepted = status
-        .specs
-        .as_ref()
-        .map_or(&cluster.spec, |specs| &specs.accepted);
-    let (revision, edit) = (status.revision.as_deref(), cluster.restore_edit());
-    let text = revision.and_then(|own| own.spec.as_ref());
-    if edit == Edit::None && text.is_some() && text == encode(accepted).as_ref() {
+/// Returns the spec in force and its sources, unless that is the accepted spec, which `guest` runs.
+pub(super) fn resolve(
+    guest: &ResolvedGuest,
+    large: Option<&str>,
+) -> Option<(GuestClusterSpec, Specs)> {
+    let status = guest.status.as_ref().filter(|_| guest.is_accepted)?;
+    let (accepted, edit) = (&*guest.running, guest.restore_edit());
+    let revision = status.revision.as_deref();
+    let text = revision.and_then(|own| own.spec.as_deref()).or(large);
+    if edit == Edit::None && text.is_some_and(|text| text == encode(accepted)) {
         return None;
     }
     let stored = text.and_then(|text| serde_json::from_str(text).ok());
-    let stored = stored.or_else(|| inferred::revision(cluster))?;
+    let stored = stored.or_else(|| migrate::revision(guest))?;
     let patch = accepted
         .restore
         .as_ref()
         .and_then(|request| request.revert_patch.as_deref());
     let patched = |into: &_, from: &_| {
-        restore_patch::take_patched(into, from, patch, cluster.class().is_some())
+        restore_patch::take_patched(into, from, patch, guest.class().is_some())
     };
-
-    let mut specs = Specs::default();
-    specs.accepted.clone_from(accepted);
-    specs.candidate = if edit == Edit::None {
+    let candidate = if edit == Edit::None {
         accepted.clone()
     } else {
         patched(accepted, &stored)
@@ -65,49 +63,50 @@ fn resolve(cluster: &GuestCluster) -> Option<(GuestClusterSpec, Option<GuestClus
         stored
     };
     let waited = revision.map_or(&[][..], |own| &own.waiting);
-    let (running, grown, waiting) = if halves::must_wait(&specs.candidate, &stored, waited) {
-        let running = halves::join(&specs.candidate, &stored);
-        let grown = halves::grown(running.clone(), &specs.candidate);
-        let waiting = halves::differences(&grown, &specs.candidate);
-        (running, grown, waiting)
+    let (joined, grown, waiting) = if halves::must_wait(&candidate, &stored, waited) {
+        let joined = halves::join(&candidate, &stored);
+        let grown = halves::grown(joined.clone(), &candidate);
+        let waiting = halves::differences(&grown, &candidate);
+        (joined, grown, waiting)
     } else {
-        (specs.candidate.clone(), specs.candidate.clone(), Vec::new())
+        (candidate.clone(), candidate.clone(), Vec::new())
     };
-    let (mut spec, mut edited) = match edit {
+    let (mut running, mut after_restore) = match edit {
         Edit::Held => (grown.clone(), Some(patched(&grown, accepted))),
         Edit::Revertible => (patched(&grown, accepted), None),
         Edit::None if waiting.is_empty() => return None,
         Edit::None => (grown, None),
     };
-    for spec in edited.iter_mut().chain([&mut spec]) {
-        set_addon_namespaces(spec, cluster);
+    for spec in after_restore.iter_mut().chain([&mut running]) {
+        set_addon_namespaces(spec, guest);
     }
-    (specs.running, specs.waiting) = (Arc::new(running), waiting);
-    Some((spec, edited, specs))
+    let specs = Specs {
+        candidate,
+        revision: Arc::new(joined),
+        waiting,
+        after_restore,
+    };
+    Some((running, specs))
 }
 
 /// A stored spec lacks the namespaces of its class's add-ons.
-fn set_addon_namespaces(spec: &mut GuestClusterSpec, cluster: &GuestCluster) {
-    let earlier = cluster
+fn set_addon_namespaces(spec: &mut GuestClusterSpec, guest: &ResolvedGuest) {
+    let earlier = guest
         .class()
         .and_then(|class| class.before_restore.as_ref()?.class());
     for addon in &mut spec.addons.manifests {
-        let mut classes = cluster.class().into_iter().chain(&earlier);
+        let mut classes = guest.class().into_iter().chain(&earlier);
         addon.namespace =
             classes.find_map(|class| class.addon_namespaces.get(&addon.name).cloned());
     }
 }
 
-/// Returns `status.revision.spec`.
-pub(crate) fn encode(spec: &GuestClusterSpec) -> Option<String> {
-    let stored = spec.clone().without_operations();
-    serde_json::to_string(&stored)
-        .ok()
-        .filter(|text| text.len() <= MAX_RECORD_BYTES)
+/// Returns a spec in the form of `status.revision.spec`.
+pub(crate) fn encode(spec: &GuestClusterSpec) -> String {
+    serde_json::to_string(&spec.clone().without_operations()).unwrap_or_default()
 }
 
-/// Returns the spec that waits to be promoted.
-pub(crate) fn candidate(cluster: &GuestCluster) -> Option<&GuestClusterSpec> {
-    let specs = cluster.status.as_ref()?.specs.as_ref()?;
-    (!specs.waiting.is_empty()).then_some(&specs.candidate)
+/// Returns whether the lasting record has room for an encoded spec.
+pub(crate) fn fits_record(text: &str) -> bool {
+    json!(text).to_string().len() <= MAX_RECORDED_BYTES
 }

@@ -2,13 +2,14 @@
 
 use guestcluster_api::labels;
 use guestcluster_api::rollout::Window;
-use guestcluster_api::spec::{GuestCluster, Maintenance};
+use guestcluster_api::spec::Maintenance;
 use jiff1::tz::TimeZone;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 
 use super::schedule::Schedule;
 use super::time::after;
+use crate::model::resolved::ResolvedGuest;
 
 /// Returns the first time from `from` on at which a window is open. Without windows, that is `from`.
 pub(crate) fn opening(
@@ -40,9 +41,9 @@ pub(crate) struct Calendar<'a> {
 }
 
 impl<'a> Calendar<'a> {
-    pub(crate) fn of(cluster: &'a GuestCluster) -> Self {
+    pub(crate) fn of(cluster: &'a ResolvedGuest) -> Self {
         Self {
-            spec: &cluster.spec.maintenance,
+            spec: &cluster.running.maintenance,
             open_until: cluster.annotations().get(labels::OPEN_UNTIL),
         }
     }

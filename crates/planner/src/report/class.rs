@@ -2,17 +2,17 @@
 
 use guestcluster_api::class::AppliedClass;
 use guestcluster_api::conditions::{ConditionType, Reason};
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_api::status::GuestClusterStatus;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
 use crate::model::desired::SpecErrors;
+use crate::model::resolved::ResolvedGuest;
 use crate::report;
 
 /// Returns the guest's status with a new `status.class`.
 pub fn guest_status(
-    cluster: &GuestCluster,
+    cluster: &ResolvedGuest,
     class: Option<AppliedClass>,
     now: Timestamp,
 ) -> GuestClusterStatus {

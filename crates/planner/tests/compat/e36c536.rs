@@ -199,7 +199,7 @@ fn a_backup_still_has_its_volume_snapshots() {
         .unwrap();
     assert_eq!(backup::of_file(&snapshots, file).len(), 2);
     let input = Input {
-        cluster: Some(&guest.cluster),
+        cluster: Some(&guest.cluster.clone().into()),
         backups: &[&from_value(stored["backup"].clone()).unwrap()],
         pods: &[],
         image: None,

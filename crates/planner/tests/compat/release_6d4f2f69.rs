@@ -23,6 +23,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, from_value, json};
 
 use super::e36c536::{assert_parses_whole, digests, fields};
+use super::release_8df3e22::running;
 use super::release_8df3e22::{assert_enters, in_force, load_from, new_root_disk, run, status};
 use super::stored_guest::StoredGuest;
 
@@ -42,7 +43,7 @@ fn assert_keeps_waiting(mut guest: StoredGuest, name: &str) {
     let stored = load_from(RELEASE, name);
     let waiting = |guest| &status(guest).revision.as_ref().unwrap().waiting;
     assert_eq!(waiting(&guest), waiting(&stored));
-    assert_eq!(in_force(&guest).spec, in_force(&stored).spec);
+    assert_eq!(*in_force(&guest).running, *in_force(&stored).running);
 }
 
 #[test]
@@ -75,7 +76,7 @@ fn a_guest_parses_whole_and_renders_the_same_objects(
         assert_parses_whole::<GuestClusterBackup>(backup);
     }
     let cluster = in_force(&load_from(RELEASE, name));
-    assert_eq!(digests(cluster), stored["hashes"]);
+    assert_eq!(digests(running(&cluster)), stored["hashes"]);
 }
 
 #[rstest]
@@ -99,7 +100,7 @@ fn the_edit_applies_when_the_window_opens(#[case] name: &str, #[case] disk: &str
     run(&mut guest);
     guest.now = OPENING.parse().unwrap();
     assert_eq!(new_root_disk(&run(&mut guest))["metadata"]["name"], disk);
-    assert_eq!(in_force(&guest).spec, guest.cluster.spec);
+    assert_eq!(*in_force(&guest).running, guest.cluster.spec);
 }
 
 #[rstest]
@@ -115,7 +116,7 @@ fn a_restore_applies_its_patch_but_no_waiting_edit(
     let mut guest = load_from(RELEASE, name);
     guest.cluster.spec.restore.as_mut().unwrap().cancel = cancel;
     assert_enters(&mut guest, next, memory);
-    let spec = in_force(&guest).spec;
+    let spec = in_force(&guest).running;
     assert_eq!(json!(spec.workers[0].machine)["memory"], "4Gi");
     assert_eq!(spec.node.kubelet.max_pods, None);
 }

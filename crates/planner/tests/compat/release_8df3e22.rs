@@ -24,8 +24,8 @@ use guestcluster_planner::lifecycle::record;
 use guestcluster_planner::model::action::{Action, Kind};
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::observed::{Observed, Probe};
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_planner::model::restore::SnapshotServer;
-use guestcluster_planner::model::revision::put_in_force;
 use guestcluster_planner::plan::plan;
 use guestcluster_planner::report;
 use rstest::rstest;
@@ -63,9 +63,15 @@ pub(super) fn status(guest: &StoredGuest) -> &GuestClusterStatus {
     guest.cluster.status.as_ref().unwrap()
 }
 
-pub(super) fn in_force(guest: &StoredGuest) -> GuestCluster {
-    let mut cluster = guest.cluster.clone();
-    put_in_force(&mut cluster);
+pub(super) fn in_force(guest: &StoredGuest) -> ResolvedGuest {
+    guest.cluster.clone().into()
+}
+
+/// Returns a new GuestCluster with the spec that this one runs.
+pub(super) fn running(guest: &ResolvedGuest) -> GuestCluster {
+    let mut cluster = guest.to_stored();
+    cluster.spec = (*guest.running).clone();
+    cluster.status.get_or_insert_default().class = None;
     cluster
 }
 
@@ -93,7 +99,7 @@ fn reconcile(guest: &mut StoredGuest) -> Vec<Action> {
     }
     let (cluster, mut settings) = (in_force(guest), Settings::default());
     settings.default_images.changed = [("flannel".to_owned(), NEWER_FLANNEL.to_owned())].into();
-    let desired = Desired::parse(&cluster, &settings).unwrap();
+    let desired = Desired::of(&cluster, &settings).unwrap();
     let previous = cluster.status.as_ref().unwrap();
     if let Some(status) = promote(&desired, &guest.observed, previous, guest.now) {
         guest.cluster.status = from_value(json!(status)).unwrap();
@@ -174,7 +180,7 @@ fn a_guest_parses_whole_and_renders_the_same_objects(
 ) {
     let stored: Value = fixture(&format!("guests/{name}"));
     assert_parses_whole::<GuestCluster>(&stored["cluster"]);
-    let mut cluster = in_force(&load(name));
+    let mut cluster = running(&in_force(&load(name)));
     // The class is merged already.
     cluster.spec.class_ref = None;
     assert_eq!(digests(cluster), stored["hashes"]);
@@ -301,7 +307,7 @@ fn a_restore_with_a_patch(
 /// `memory` is that of the control plane in force, before and after the next phase begins.
 pub(super) fn assert_enters(guest: &mut StoredGuest, next: RestorePhase, memory: [&str; 2]) {
     let phase = |guest: &StoredGuest| status(guest).restore.as_ref().unwrap().phase;
-    let machine = |guest: &StoredGuest| json!(in_force(guest).spec.control_plane.machine);
+    let machine = |guest: &StoredGuest| json!(in_force(guest).running.control_plane.machine);
     let stored = phase(guest);
     for _ in 0..3 {
         assert_eq!(machine(guest)["memory"], memory[0]);

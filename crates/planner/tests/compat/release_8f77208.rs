@@ -16,7 +16,6 @@ use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::baking::NodeImage;
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::observed::Disk;
-use guestcluster_planner::model::revision::put_in_force;
 use guestcluster_planner::plan::plan;
 use rstest::rstest;
 use serde::de::DeserializeOwned;
@@ -141,7 +140,13 @@ fn an_upgrade_only_adds_to_annotations(#[values("upgraded", "shared-image")] nam
         let desired = Desired::parse(cluster, &settings).unwrap();
         let previous = cluster.status.as_ref().unwrap();
         assert_eq!(plan(&desired, observed, previous, guest.now).actions, []);
-        let bakes = baking::plan(&settings, &observed.infra, &[cluster], &images, guest.now);
+        let bakes = baking::plan(
+            &settings,
+            &observed.infra,
+            &[&cluster.clone().into()],
+            &images,
+            guest.now,
+        );
         assert!(
             bakes.bakes.is_empty() && bakes.unused.is_empty(),
             "{bakes:?}"
@@ -212,7 +217,6 @@ fn a_take_back_inherits_the_whole_record(#[case] name: &str, #[case] pointers: &
         .collect();
     guest.observed.predecessor = Some(record::predecessor("uid-of-prod", &holders));
     guest.cluster.status.get_or_insert_default();
-    put_in_force(&mut guest.cluster);
     let stored: Value = holders[0].record.as_ref().unwrap().parse().unwrap();
     let status = json!(guest.reconcile().1);
     for (from, to) in pointers {

@@ -339,7 +339,7 @@ fn machines_that_will_not_move_are_stuck() {
     );
     let errors = SpecErrors(vec!["invalid".to_owned()]);
     let invalid = report::invalid(
-        world.cluster().unwrap(),
+        &world.cluster().unwrap().clone().into(),
         &errors,
         &world.status(),
         world.now(),

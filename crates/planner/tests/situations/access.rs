@@ -188,9 +188,8 @@ fn rejected_edit_keeps_the_groups_and_provider_of_the_class() {
         "rejection": { "reason": "TenantQuotaExceeded", "message": "" },
     }}))
     .unwrap();
-    guest.apply_class();
     assert_eq!(
-        json!(group_bindings(&guest)),
+        json!(group_bindings(&guest.clone().into())),
         template["security"]["groupBindings"]
     );
 }

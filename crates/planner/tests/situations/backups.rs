@@ -84,7 +84,7 @@ impl Site {
         let (guest, backups, pods) = (self.guest.clone(), self.backups.clone(), self.pods.clone());
         let backups: Vec<_> = backups.iter().collect();
         let input = Input {
-            cluster: Some(&guest),
+            cluster: Some(&guest.clone().into()),
             backups: &backups,
             pods: &pods,
             image: None,
@@ -166,7 +166,7 @@ impl Site {
 
     fn state(&self) -> BackupState {
         backup::state(
-            &self.guest,
+            &self.guest.clone().into(),
             &self.backups.iter().collect::<Vec<_>>(),
             Some(&self.storage),
             self.now,

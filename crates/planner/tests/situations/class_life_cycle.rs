@@ -9,13 +9,12 @@ use guestcluster_api::conditions::Reason;
 use guestcluster_api::restore::{RestorePhase, RestoreStatus};
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::fleet::class::{refuse_restore, reject};
-use guestcluster_planner::model::revision::put_in_force;
 use guestcluster_planner::report::class::guest_status;
 use guestcluster_simulator::build::start;
 use rstest::rstest;
 use serde_json::{Value, from_value, json};
 
-use super::classes::{Site, assert_contains, class, guest};
+use super::classes::{Site, assert_contains, class, guest, running};
 use super::settled;
 
 /// Returns a guest that got its machines before its namespace had classes.
@@ -29,11 +28,9 @@ fn classless() -> GuestCluster {
 /// Applies a merge patch to the tenant's spec, as the API server would.
 fn patch(guest: &mut GuestCluster, spec: &Value) {
     let mut stored = json!(guest);
-    stored["spec"] = json!(guest.requested_spec());
     json_patch::merge(&mut stored["spec"], spec);
     *guest = from_value(stored).unwrap();
     *guest.metadata.generation.as_mut().unwrap() += 1;
-    guest.apply_class();
 }
 
 #[test]
@@ -46,7 +43,7 @@ fn guest_that_is_paused_when_classes_arrive_cannot_grow() {
     site.admit(&mut guest);
     patch(&mut guest, &json!({ "paused": false }));
     assert_contains(&site.admit(&mut guest), "classRef.name is required");
-    assert_eq!(guest.spec.control_plane.machine.cpu, 2);
+    assert_eq!(running(&guest).control_plane.machine.cpu, 2);
 }
 
 /// `adopt` creates a paused guest without a class.
@@ -57,7 +54,7 @@ fn paused_guest_without_an_accepted_spec_is_admitted_again() {
     assert_contains(&site.admit(&mut guest), "classRef.name is required");
     site.namespace.annotations = None;
     assert_eq!(site.admit(&mut guest), "");
-    assert!(guest.has_effective_spec());
+    assert!(guest.effective_spec().is_some());
 }
 
 /// The conditions of a paused guest are written once, so they must not show a passing state.
@@ -67,14 +64,18 @@ fn pause_drops_a_pending_rejection_and_keeps_the_spec() {
     let mut guest = site.create("g");
     let smaller = json!({ "workers": [{ "name": "w", "replicas": 0 }] });
     patch(&mut guest, &smaller);
-    let pending = reject(&guest, Reason::Pending, "classes are not listed yet");
-    guest.status = Some(guest_status(&guest, Some(pending), start()));
+    let pending = reject(
+        &guest.clone().into(),
+        Reason::Pending,
+        "classes are not listed yet",
+    );
+    guest.status = Some(guest_status(&guest.clone().into(), Some(pending), start()));
     patch(&mut guest, &json!({ "paused": true }));
     assert_eq!(site.admit(&mut guest), "");
-    assert_eq!(guest.spec.workers[0].replicas, 1);
+    assert_eq!(running(&guest).workers[0].replicas, 1);
     patch(&mut guest, &json!({ "paused": false }));
     assert_eq!(site.admit(&mut guest), "");
-    assert_eq!(guest.spec.workers[0].replicas, 0);
+    assert_eq!(running(&guest).workers[0].replicas, 0);
 }
 
 #[test]
@@ -89,10 +90,10 @@ fn version_stays_until_a_restore_ends() {
     guest.status.as_mut().unwrap().restore = Some(restore(RestorePhase::Restoring));
     (site.class, site.update) = (Some(class(&json!({ "revision": "2" }))), true);
     assert_contains(&site.admit(&mut guest), "until the restore ends");
-    assert_eq!(guest.spec.version, "v1.35.1");
+    assert_eq!(running(&guest).version, "v1.35.1");
     guest.status.as_mut().unwrap().restore = Some(restore(RestorePhase::Completed));
     assert_eq!(site.admit(&mut guest), "");
-    assert_eq!(guest.spec.version, "v1.36.3");
+    assert_eq!(running(&guest).version, "v1.36.3");
 }
 
 /// Returns a guest whose namespace was just tied to a class that would add a setting.
@@ -103,9 +104,8 @@ fn tied() -> (Site, GuestCluster) {
     (site, guest)
 }
 
-fn assert_runs_without_the_class(mut guest: GuestCluster) {
-    put_in_force(&mut guest);
-    assert_eq!(json!(guest.spec.node), json!(classless().spec.node));
+fn assert_runs_without_the_class(guest: &GuestCluster) {
+    assert_eq!(json!(running(guest).node), json!(classless().spec.node));
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn patch_that_names_the_first_class_can_be_reverted() {
     let revert = json!({ "classRef": null, "restore": { "revertPatch": null } });
     patch(&mut guest, &revert);
     assert_eq!(site.admit(&mut guest), "");
-    assert_runs_without_the_class(guest);
+    assert_runs_without_the_class(&guest);
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn earlier_spec_stays_in_force_when_a_class_is_named_beside_a_held_patch() {
     site.admit(&mut guest);
     patch(&mut guest, &json!({ "classRef": { "name": "standard" } }));
     assert_eq!(site.admit(&mut guest), "");
-    assert_runs_without_the_class(guest);
+    assert_runs_without_the_class(&guest);
 }
 
 /// The guest was created before its namespace got the tenant label `acme`.
@@ -145,7 +145,7 @@ fn guest_that_is_taken_back_keeps_its_tenant(#[case] spec: Value) {
     site.tenant = Some("tenant-a");
     let mut guest = guest("g", &spec);
     assert_eq!(site.admit(&mut guest), "");
-    assert_eq!(guest.spec.tenant.as_deref(), Some("tenant-a"));
+    assert_eq!(running(&guest).tenant.as_deref(), Some("tenant-a"));
     let larger = json!({ "pool": { "replicas": 2 } });
     assert_contains(&site.edit(&mut guest, &larger), "Tenant acme would exceed");
 }
@@ -193,15 +193,17 @@ fn restore_reads_only_allowed_or_used_locations(#[case] patch: Value, #[case] is
     let mut backup =
         GuestClusterBackup::new("b", from_value(json!({ "clusterName": "g" })).unwrap());
     backup.status = from_value(json!({ "location": used })).unwrap();
-    let refusal = refuse_restore(&restoring(&site, &patch), || Some(vec![Arc::new(backup)]));
+    let refusal = refuse_restore(&restoring(&site, &patch).into(), || {
+        Some(vec![Arc::new(backup)])
+    });
     assert_eq!(refusal.is_none(), is_allowed);
 }
 
 #[test]
 fn refused_restore_creates_nothing() {
     let mut guest = restoring(&Site::new(&json!({})), &json!({}));
-    guest.status = refuse_restore(&guest, || Some(Vec::new()));
-    assert_eq!(refuse_restore(&guest, || None), None);
+    guest.status = refuse_restore(&guest.clone().into(), || Some(Vec::new()));
+    assert_eq!(refuse_restore(&guest.clone().into(), || None), None);
     let mut world = super::world(guest);
     super::until(&mut world, |world| {
         let conditions = world.status().conditions;

@@ -69,17 +69,20 @@ impl Fleet {
     #[track_caller]
     fn after(&mut self, minutes: i64, phase: RolloutPhase, revisions: &str) -> String {
         self.now += SignedDuration::from_mins(minutes);
+        let resolved: Vec<_> = self.guests.iter().cloned().map(Into::into).collect();
         let status = plan(&Input {
             rollout: &self.rollout,
             class: Some(&self.class),
-            guests: &self.guests.iter().collect::<Vec<_>>(),
-            rejection: &|guest| (guest.spec.version != "v1.36.3").then(|| "not offered".to_owned()),
+            guests: &resolved.iter().collect::<Vec<_>>(),
+            rejection: &|guest| {
+                (guest.running.version != "v1.36.3").then(|| "not offered".to_owned())
+            },
             infra: &self.infra,
             now: self.now,
         });
         self.rollout.status = Some(status.clone());
         for guest in &mut self.guests {
-            if releases(&self.rollout, &self.class, guest) {
+            if releases(&self.rollout, &self.class, &guest.clone().into()) {
                 report(guest, &self.class.spec.revision, &[]);
             }
         }

@@ -7,10 +7,12 @@ use std::sync::Arc;
 use guestcluster_api::class::GuestClusterClass;
 use guestcluster_api::conditions::Reason;
 use guestcluster_api::spec::GuestCluster;
+use guestcluster_api::spec::GuestClusterSpec;
 use guestcluster_planner::fleet::class::{
     Admission, admit_existing, class_status, merge, preview, reject,
 };
 use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_planner::report::class::guest_status;
 use guestcluster_simulator::build::start;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -83,19 +85,22 @@ impl Site {
     /// Admits the guest, stores it and reads it back. Returns the rejection, or an empty string.
     pub fn admit(&self, guest: &mut GuestCluster) -> String {
         let input = Admission {
-            cluster: guest,
+            cluster: &guest.clone().into(),
             namespace: &self.namespace,
             class: self.class.as_ref(),
             update: self.update,
-            tenant_guests: &|| self.others.clone(),
+            tenant_guests: &|| {
+                self.others
+                    .iter()
+                    .map(|own| Arc::new((**own).clone().into()))
+                    .collect()
+            },
             now: start(),
         };
         let next = admit_existing(&input, self.tenant);
         let mut stored = json!(guest);
-        stored["spec"] = json!(guest.requested_spec());
-        stored["status"] = json!(guest_status(guest, next.clone(), start()));
+        stored["status"] = json!(guest_status(&guest.clone().into(), next.clone(), start()));
         *guest = from_value(stored).unwrap();
-        guest.apply_class();
         next.and_then(|next| next.rejection)
             .map(|rejection| rejection.message)
             .unwrap_or_default()
@@ -108,12 +113,14 @@ impl Site {
     }
 
     pub fn edit(&self, existing: &mut GuestCluster, patch: &Value) -> String {
-        *existing = from_value(json!(existing)).unwrap();
         existing.spec = guest("", patch).spec;
         *existing.metadata.generation.as_mut().unwrap() += 1;
-        existing.apply_class();
         self.admit(existing)
     }
+}
+
+pub fn running(guest: &GuestCluster) -> Arc<GuestClusterSpec> {
+    ResolvedGuest::new(guest.clone()).running
 }
 
 #[track_caller]
@@ -139,7 +146,7 @@ pub fn assert_contains(text: &str, expected: &str) {
 fn merges_spec_over_class(#[case] patch: Value, #[case] pointer: &str, #[case] expected: Value) {
     let effective = preview(&guest("g", &patch), Some(&class(&json!({}))), None).unwrap();
     assert_eq!(
-        json!(effective.spec)
+        json!(*effective.running)
             .pointer(pointer)
             .unwrap_or(&Value::Null),
         &expected
@@ -245,7 +252,7 @@ fn only_addons_of_the_class_come_from_its_namespace() {
     let patch = json!({ "addonNamespace": "shared", "template": addons("a"), "allowedOverrides": [{ "path": "addons" }] });
     let effective = preview(&guest("g", &addons("b")), Some(&class(&patch)), None).unwrap();
     let namespaces: Vec<_> = effective
-        .spec
+        .running
         .addons
         .manifests
         .iter()
@@ -287,15 +294,15 @@ fn guest_keeps_its_revision() {
         );
         assert_eq!(
             (
-                guest.spec.workers[0].replicas,
-                guest.spec.workers[0].machine.cpu
+                running(&guest).workers[0].replicas,
+                running(&guest).workers[0].machine.cpu
             ),
             (2, 2)
         );
     }
     site.update = true;
     assert_eq!(site.admit(&mut guest), "");
-    assert_eq!(guest.spec.workers[0].machine.cpu, 4);
+    assert_eq!(running(&guest).workers[0].machine.cpu, 4);
     site.class = Some(class(
         &json!({ "template": { "network": { "dnsDomain": "a" } } }),
     ));
@@ -350,8 +357,12 @@ fn running_guest_takes_an_equal_class_without_a_rollout() {
 #[test]
 fn paused_guest_does_not_keep_a_pending_rejection() {
     let mut paused = guest("g", &json!({ "paused": true }));
-    let pending = reject(&paused, Reason::Pending, "classes are not listed yet");
-    paused.status = Some(guest_status(&paused, Some(pending), start()));
+    let pending = reject(
+        &paused.clone().into(),
+        Reason::Pending,
+        "classes are not listed yet",
+    );
+    paused.status = Some(guest_status(&paused.clone().into(), Some(pending), start()));
     assert_eq!(Site::new(&json!({})).admit(&mut paused), "");
 }
 

@@ -72,7 +72,7 @@ fn only_api_server_may_be_slow(
     if is_lab {
         cluster.spec.profile = guestcluster_api::spec::Profile::Lab;
     }
-    let (desired, _) = Desired::parse_partial(&cluster, &Settings::default());
+    let (desired, _) = Desired::parse_partial(&cluster.clone().into(), &Settings::default());
     let vm = manifests::virtual_machine(&desired, &desired.pools[0], "prod-cp-1", None);
     let probe = &vm.body["spec"]["template"]["spec"]["readinessProbe"];
     assert_eq!(probe["timeoutSeconds"], timeout);

@@ -399,7 +399,10 @@ fn backend_is_probed_again_for_a_new_local_endpoint() {
     run(&mut world);
     world.services_mut()[1].local_nodes = Some(WORKERS.map(str::to_owned).into());
     let mut observed = world.observe();
-    let (desired, _) = Desired::parse_partial(world.cluster().unwrap(), &Settings::default());
+    let (desired, _) = Desired::parse_partial(
+        &world.cluster().unwrap().clone().into(),
+        &Settings::default(),
+    );
     let probes = candidates(&desired, &observed).into_iter();
     let probes: Vec<_> = probes.map(|(name, _, ports)| (&**name, ports)).collect();
     assert_eq!(probes, [(WORKERS[1], vec![30081])]);

@@ -41,7 +41,12 @@ fn invalid_spec_adds_none() {
     guest.spec.control_plane.machine.memory = "plenty".to_owned();
     let errors = Desired::parse(&guest, &Settings::default()).unwrap_err();
     let now = k8s_openapi::jiff::Timestamp::UNIX_EPOCH;
-    let status = report::invalid(&guest, &errors, &GuestClusterStatus::default(), now);
+    let status = report::invalid(
+        &guest.clone().into(),
+        &errors,
+        &GuestClusterStatus::default(),
+        now,
+    );
     assert_eq!(reason(&status, "Ready"), Some("InvalidSpec"));
     assert_eq!(reason(&status, "VolumesReady"), None);
 }

@@ -155,7 +155,7 @@ fn classed_guest_records_its_immutable_fields_once() {
             .unwrap()
             .class
             .get_or_insert_default();
-        class.requested = Some(cluster.spec.clone().into());
+        class.effective_spec = serde_json::to_string(&cluster.spec).ok();
     });
     assert_eq!(kinds(&world, &world.observe()), ["Annotate"; 2]);
     world.reconcile(guestcluster_simulator::world::ReconcileFault::None);

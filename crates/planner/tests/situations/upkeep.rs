@@ -25,7 +25,11 @@ fn guest() -> World {
 
 fn found(world: &World, days: i64, patch: &Value) -> Vec<Concern> {
     let now = world.now() + SignedDuration::from_hours(24 * days);
-    concerns(world.cluster().unwrap(), Some(&class(patch)), now)
+    concerns(
+        &world.cluster().unwrap().clone().into(),
+        Some(&class(patch)),
+        now,
+    )
 }
 
 #[test]
@@ -55,7 +59,10 @@ fn concerns_arise_with_time() {
         .find(|c| c.type_ == "AddonsReady")
         .unwrap()
         .status = "False".into();
-    assert_eq!(concerns(&failed, None, world.now()), [AddonsNotReady]);
+    assert_eq!(
+        concerns(&failed.clone().into(), None, world.now()),
+        [AddonsNotReady]
+    );
     world.step(Step::Hibernate(true));
     until(&mut world, |world| {
         world.is_true(guestcluster_api::conditions::ConditionType::Hibernated)
@@ -67,9 +74,12 @@ fn concerns_arise_with_time() {
 #[test]
 fn failing_replacements_are_no_progress() {
     let mut world = guest();
-    let progress = |world: &World| rollout_progress(world.cluster().unwrap());
+    let progress = |world: &World| rollout_progress(&world.cluster().unwrap().clone().into());
     assert_eq!(
-        (progress(&world), draining(world.cluster().unwrap()).count()),
+        (
+            progress(&world),
+            draining(&world.cluster().unwrap().clone().into()).count()
+        ),
         (None, 0)
     );
     world.step(Step::BreakBootstrap(true));
@@ -80,7 +90,7 @@ fn failing_replacements_are_no_progress() {
     world.step(Step::BreakBootstrap(false));
     world.step(Step::Upgrade(4));
     until(&mut world, |world| {
-        draining(world.cluster().unwrap()).eq(["prod-cp-1"])
+        draining(&world.cluster().unwrap().clone().into()).eq(["prod-cp-1"])
     });
     // A machine is chosen for removal once its replacement exists. Only the join is progress.
     let nodes = |world: &World| world.observe().guest.known().unwrap().nodes.len();
@@ -100,7 +110,10 @@ fn frozen_guest_is_neither_stuck_nor_overdue() {
     world.skip(SignedDuration::from_hours(24 * 245));
     world.run_until(5, |_, _| false);
     assert!(!world.is_up_to_date());
-    assert_eq!(rollout_progress(world.cluster().unwrap()), None);
+    assert_eq!(
+        rollout_progress(&world.cluster().unwrap().clone().into()),
+        None
+    );
     assert_eq!(found(&world, 0, &json!({})), [Concern::ImageOld]);
 }
 
@@ -144,7 +157,7 @@ fn blocked_eviction_counts_only_during_a_drain() {
     let (mut observed, mut unmanaged) = (world.observe(), world.cluster().unwrap().clone());
     observed.vms.get_mut("prod-cp-1").unwrap().unmanaged = true;
     unmanaged.status = Some(world.dry_run_with(&observed).1);
-    assert_eq!(draining(&unmanaged).count(), 0);
+    assert_eq!(draining(&unmanaged.clone().into()).count(), 0);
     for host in &mut world.infra_mut().hosts {
         host.unschedulable = true;
     }
@@ -159,5 +172,5 @@ fn blocked_eviction_counts_only_during_a_drain() {
             .iter()
             .any(|own| own.blocked)
     });
-    assert!(draining(world.cluster().unwrap()).eq(["prod-cp-1"]));
+    assert!(draining(&world.cluster().unwrap().clone().into()).eq(["prod-cp-1"]));
 }

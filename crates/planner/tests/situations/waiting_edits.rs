@@ -206,7 +206,15 @@ fn class_withdraws_access_while_its_rollout_is_held(
         guest.is_true(ConditionType::CredentialsUpToDate),
         last_removed == "security" || hold != "guest's window"
     );
-    assert!(guest.in_force().unwrap().spec.node.ntp_servers.is_empty());
+    assert!(
+        guest
+            .in_force()
+            .unwrap()
+            .running
+            .node
+            .ntp_servers
+            .is_empty()
+    );
 
     fleet.guests[0].step(CloseWindow(last_removed == "security"));
     fleet.rollout.spec.windows.clear();
@@ -360,6 +368,6 @@ fn class_withdraws_a_source_range_from_an_unhealthy_guest(
     run(&mut fleet);
     let guest = fleet.guests[0].in_force().unwrap();
     assert_ne!(guest.class().unwrap().revision.as_deref(), Some("2"));
-    let in_force = guest.spec.control_plane.endpoint.source_ranges.as_ref();
+    let in_force = guest.running.control_plane.endpoint.source_ranges.as_ref();
     assert_eq!(in_force.unwrap().len(), left);
 }

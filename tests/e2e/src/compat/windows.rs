@@ -98,6 +98,14 @@ pub(super) async fn open_window_applies_edit(env: &TestEnv) -> Result<()> {
         after.contains_key(NEW_WORKER) && after.get(MEMBER) == before.get(MEMBER),
         "expected only a new worker: machines were {before:?} and are {after:?}"
     );
+    let history = env.plugin(&["history", NAME, "-n", NAME]).await?;
+    ensure!(history.contains("-> \"6Gi\""), "{history}");
+    let events = kubectl(
+        env,
+        &format!("-n {NAME} get events --field-selector=reason=RolloutStarted"),
+    )
+    .await?;
+    ensure!(events.contains("workers[general].machine"), "{events}");
     Ok(())
 }
 

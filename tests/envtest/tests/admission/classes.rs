@@ -1,5 +1,6 @@
 //! The rules of the class and rollout CRDs, and the examples that use them.
 
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::fleet::class::preview;
 use serde_json::{Value, from_value, json};
 
@@ -67,8 +68,18 @@ async fn validates_classes_and_their_guests() {
         .await
         .unwrap();
     let effective = preview(&from_value(stored).unwrap(), Some(&class), None).unwrap();
-    assert_eq!(effective.spec.workers[0].machine.cpu, 2);
-    admin.dry_run(&path, &json!(effective)).await.unwrap();
+    assert_eq!(effective.running.workers[0].machine.cpu, 2);
+    admin
+        .dry_run(
+            &path,
+            &json!(GuestCluster {
+                spec: (*effective.running).clone(),
+                status: None,
+                ..effective.to_stored()
+            }),
+        )
+        .await
+        .unwrap();
 }
 
 /// No operator runs here, so nothing records the guest's spec.

@@ -37,7 +37,7 @@ impl World {
     pub(super) fn observe_backups(&self) -> Option<BackupState> {
         self.controllers.are_started.then_some(())?;
         state(
-            &*self.in_force()?,
+            &self.in_force()?,
             &self.controllers.backups.list(),
             Some(&Storage::default()),
             self.now,
@@ -49,7 +49,7 @@ impl World {
             return;
         }
         let seen = self.controllers.backups.clone();
-        let cluster = self.in_force().map(std::borrow::Cow::into_owned);
+        let cluster = self.in_force();
         let Some(step) = next_step(
             &Input {
                 cluster: cluster.as_ref(),
@@ -147,7 +147,7 @@ impl World {
         self.in_force().map_or(0, |cluster| {
             let history = History::of(&cluster, &self.controllers.backups.list());
             let locations = history.completed().flat_map(|entry| &entry.status.location);
-            let policy = cluster.spec.backup.as_ref();
+            let policy = cluster.running.backup.as_ref();
             locations
                 .filter(|at| policy.is_some_and(|policy| policy.destination == at.destination))
                 .count()
@@ -165,7 +165,7 @@ impl World {
     pub(super) fn unfinished_backups(&self) -> Option<&'static str> {
         let cluster = self.in_force()?;
         let policy = cluster
-            .spec
+            .running
             .backup
             .as_ref()
             .filter(|policy| !policy.suspend)?;

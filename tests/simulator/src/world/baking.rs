@@ -248,7 +248,7 @@ impl World {
             .map(|(image, builder)| (self.bakes.with_claim(&image), Some(builder)))
             .collect();
         let settings = self.bakes.settings.clone().unwrap_or_default();
-        let guest = self.in_force().map(std::borrow::Cow::into_owned);
+        let guest = self.in_force();
         let guests = &Vec::from_iter(&guest);
         let mut plan = plan(&settings, &self.infra, guests, &images, self.now);
         self.run_builders();

@@ -15,7 +15,7 @@ impl World {
     /// Returns the lifetime of a certificate that is issued now.
     pub(super) fn certificate_validity(&self) -> SignedDuration {
         let life = self.in_force().and_then(|cluster| {
-            let period = &cluster.spec.control_plane.certificate_validity_period;
+            let period = &cluster.running.control_plane.certificate_validity_period;
             period.parse().ok()
         });
         life.unwrap_or(YEAR)

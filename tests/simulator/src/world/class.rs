@@ -1,20 +1,17 @@
 //! Simulates class admission, and the cache that puts a spec in force.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
-use guestcluster_api::class::{AppliedClass, GuestClusterClass};
+use guestcluster_api::class::GuestClusterClass;
 use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels;
-use guestcluster_api::spec::GuestCluster;
-use guestcluster_planner::fleet::class::rollout::releases;
-use guestcluster_planner::fleet::class::rollout::withdrawal::with_rollouts;
-use guestcluster_planner::fleet::class::{Admission, admit, refuse_restore, reject};
-use guestcluster_planner::model::access::only_revokes;
-use guestcluster_planner::model::revision::put_in_force;
+use guestcluster_planner::fleet::class::Admission;
+use guestcluster_planner::fleet::class::sequence::{DryRun, Outcome, Sequence, Step, next_step};
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_planner::report::class::guest_status;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt;
 use serde_json::{from_value, json};
 
 use super::{Fault, World};
@@ -48,8 +45,8 @@ const OVERRIDES: [&str; 22] = [
 
 impl World {
     /// Returns the GuestCluster as the operator's cache has it.
-    pub fn in_force(&self) -> Option<Cow<'_, GuestCluster>> {
-        let mut cluster = Cow::Borrowed(self.cluster.as_ref()?);
+    pub fn in_force(&self) -> Option<ResolvedGuest> {
+        let cluster = self.cluster.clone()?;
         // Only to save time: the revision of a settled status is the spec itself.
         let is_settled = cluster.status.iter().all(|status| {
             status.observed_generation == cluster.metadata.generation
@@ -61,17 +58,16 @@ impl World {
                     .all(|c| c.reason != Reason::InvalidSpec.as_str())
                 && status.original_uid.is_none()
         });
-        if !is_settled
-            || self.class.is_some()
-            || cluster
-                .spec
-                .restore
-                .iter()
-                .any(|r| r.revert_patch.is_some())
-        {
-            put_in_force(cluster.to_mut());
+        let has_patch = cluster
+            .spec
+            .restore
+            .iter()
+            .any(|r| r.revert_patch.is_some());
+        if is_settled && self.class.is_none() && !has_patch {
+            return Some(ResolvedGuest::as_promoted(cluster));
         }
-        Some(cluster)
+        let large = self.large_revision(&cluster);
+        Some(ResolvedGuest::with_revision(cluster, large.as_deref()))
     }
 
     /// Gives the guest a class that changes none of its settings.
@@ -114,65 +110,58 @@ impl World {
         self.admit_with(true);
     }
 
-    fn admit_with(&mut self, update: bool) -> bool {
-        let Some((class, cluster)) = self
-            .class
-            .as_ref()
-            .and_then(|class| Some((class, self.in_force()?)))
-        else {
+    fn admit_with(&mut self, mut update: bool) -> bool {
+        let (Some(class), mut dry_run) = (self.class.clone(), None) else {
             return true;
         };
-        if cluster.metadata.deletion_timestamp.is_some() && !cluster.is_protected() {
-            return true;
-        }
-        let rollout = self.fleet_rollout.as_deref();
-        let update = update || rollout.is_some_and(|rollout| releases(rollout, class, &cluster));
-        let next = next_class(&cluster, class, update, self.now)
-            .map(|next| with_rollouts(next, &cluster, Some(class), rollout.into_iter(), self.now))
-            .map(|next| self.validate_merged(&cluster, next));
-        let has_spec = next
-            .as_ref()
-            .is_none_or(|next| next.effective_spec.is_some());
-        if next.as_ref() != cluster.class() {
-            // The API server stores only what is serialized.
-            let status = from_value(json!(guest_status(&cluster, next, self.now))).ok();
-            if let Some(cluster) = &mut self.cluster {
-                cluster.status = status;
+        while let Some(cluster) = self.in_force() {
+            let step = with_admission(&cluster, &class, self.now, |admission| {
+                next_step(&Sequence {
+                    admission: Admission {
+                        update,
+                        ..admission
+                    },
+                    classes: Some(&|name| {
+                        Some(Arc::clone(&class)).filter(|own| own.name_any() == name)
+                    }),
+                    rollouts: self.fleet_rollout.as_slice(),
+                    tenant: &|| None,
+                    backups: &|| Some(Vec::new()),
+                    dry_run: dry_run.as_ref(),
+                })
+            });
+            match step {
+                Step::DryRun(spec) => dry_run = Some((spec, self.validate_merged())),
+                Step::Record(next) => {
+                    let status = guest_status(&cluster, next.map(|next| *next), self.now);
+                    // The API server stores only what is serialized.
+                    self.write_status(from_value(json!(status)).unwrap_or(status));
+                    update = false;
+                }
+                Step::Conclude(Outcome::RefuseRestore(status)) => self.write_status(*status),
+                Step::Conclude(outcome) => return outcome == Outcome::Plan,
             }
         }
-        let refused = self
-            .in_force()
-            .and_then(|own| refuse_restore(&own, || Some(Vec::new())));
-        if let Some(status) = refused {
-            self.write_status(status);
-        }
-        has_spec || self.cluster.as_ref().is_some_and(only_revokes)
+        true
     }
 
-    /// The operator sends each new effective spec to the API server as a dry run.
-    fn validate_merged(&self, cluster: &GuestCluster, next: AppliedClass) -> AppliedClass {
-        let is_same = |class: &AppliedClass| class.effective_spec == next.effective_spec;
-        let is_new = next.name.is_some() && !cluster.class().is_some_and(is_same);
-        if is_new && self.has(Fault::DryRunFails) {
-            reject(cluster, Reason::Pending, "the dry run timed out")
-        } else if is_new && self.has(Fault::MergedSpecInvalid) {
-            reject(
-                cluster,
-                Reason::ClassViolation,
-                "the merged spec is invalid",
-            )
+    fn validate_merged(&self) -> DryRun {
+        if self.has(Fault::DryRunFails) {
+            DryRun::Failed("the dry run timed out".to_owned())
+        } else if self.has(Fault::MergedSpecInvalid) {
+            DryRun::Invalid("the merged spec is invalid".to_owned())
         } else {
-            next
+            DryRun::Valid
         }
     }
 }
 
-pub(super) fn next_class(
-    cluster: &GuestCluster,
+pub(super) fn with_admission<T>(
+    cluster: &ResolvedGuest,
     class: &GuestClusterClass,
-    update: bool,
     now: Timestamp,
-) -> Option<AppliedClass> {
+    decide: impl FnOnce(Admission<'_>) -> T,
+) -> T {
     let namespace = ObjectMeta {
         name: cluster.metadata.namespace.clone(),
         annotations: class
@@ -182,17 +171,17 @@ pub(super) fn next_class(
             .map(|name| [(labels::CLASSES.to_owned(), name)].into()),
         ..ObjectMeta::default()
     };
-    admit(&Admission {
+    decide(Admission {
         cluster,
         namespace: &namespace,
         class: Some(class).filter(|_| {
             cluster
-                .requested_spec()
+                .requested
                 .class_ref
                 .iter()
                 .all(|own| Some(&own.name) == class.metadata.name.as_ref())
         }),
-        update,
+        update: false,
         tenant_guests: &Vec::new,
         now,
     })

@@ -196,7 +196,7 @@ impl World {
 
     /// Returns what a ready guest's controllers have left undone.
     pub fn unfinished_work(&self) -> Option<&'static str> {
-        let spec = &self.in_force()?.spec;
+        let spec = &self.in_force()?.running;
         let services = self
             .guest
             .services

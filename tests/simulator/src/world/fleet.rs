@@ -6,10 +6,11 @@ use guestcluster_api::class::GuestClusterClass;
 use guestcluster_api::rollout::{GuestClusterRollout, RolloutPhase};
 use guestcluster_planner::fleet::class::rollout::refresh::is_refresh_due;
 use guestcluster_planner::fleet::class::rollout::{InfraVersions, Input, is_finished, plan};
+use guestcluster_planner::fleet::class::{Admission, admit};
 use serde_json::{Value, from_value, json};
 
 use super::World;
-use super::class::{CLASS, next_class};
+use super::class::{CLASS, with_admission};
 
 /// Guests with distinct names. Each has hosts and images of its own.
 #[derive(Clone, Debug)]
@@ -59,7 +60,6 @@ impl Fleet {
         let guests: Vec<_> = self.guests.iter().filter_map(World::in_force).collect();
         let guests: Vec<_> = guests
             .iter()
-            .map(|guest| &**guest)
             .filter(|guest| guest.class().is_some())
             .collect();
         let (rollout, class) = (&self.rollout, &self.class);
@@ -70,7 +70,19 @@ impl Fleet {
                 rollout,
                 class: Some(class),
                 guests: &guests,
-                rejection: &|guest| Some(next_class(guest, class, true, now)?.rejection?.message),
+                rejection: &|guest| {
+                    let update = |input: Admission<'_>| {
+                        admit(&Admission {
+                            update: true,
+                            ..input
+                        })
+                    };
+                    Some(
+                        with_admission(guest, class, now, update)?
+                            .rejection?
+                            .message,
+                    )
+                },
                 infra: &infra,
                 now,
             });

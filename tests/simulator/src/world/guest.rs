@@ -335,7 +335,7 @@ impl World {
             || self.guest.cni.is_some()
             || self
                 .in_force()
-                .is_some_and(|c| c.spec.addons.cni == Cni::None);
+                .is_some_and(|c| c.running.addons.cni == Cni::None);
         let names: Vec<String> = self.guest.nodes.keys().cloned().collect();
         for name in names {
             let is_healthy = network && !self.broken_nodes.contains(&name);

@@ -288,7 +288,7 @@ impl World {
             return Migratable::No("VMI uses a PCI host devices".to_owned());
         }
         let cluster = self.in_force();
-        let spec = cluster.as_ref().map(|cluster| &cluster.spec);
+        let spec = cluster.as_ref().map(|cluster| &cluster.running);
         let masquerade = spec.is_some_and(|s| s.network.machine.binding == Binding::Masquerade);
         if masquerade || self.objects.keep_address.contains(name) {
             Migratable::Yes

@@ -264,7 +264,7 @@ impl World {
         let known = known().filter(|_| object.body["spec"]["source"]["blank"].is_object());
         let version = self.clone_image(object).or(known);
         // A named image contains the version that it was named with.
-        let version = version.or_else(|| Some(self.in_force()?.spec.version.clone()));
+        let version = version.or_else(|| Some(self.in_force()?.running.version.clone()));
         self.images.extend(meta.machine.clone().zip(version));
         let node_image = text(&object.body["metadata"]["labels"][labels::NODE_IMAGE]);
         let disk = Disk {

@@ -48,6 +48,7 @@ impl World {
         Observed {
             rejections: self.rejections.clone(),
             security: self.observe_security(),
+            revisions: self.revisions(),
             retained: self
                 .retained
                 .values()
@@ -107,7 +108,7 @@ impl World {
     fn place(&self, infra: &mut Infra) {
         let parsed = self
             .in_force()
-            .map(|c| Desired::parse(&c, &Settings::default()));
+            .map(|c| Desired::of(&c, &Settings::default()));
         let Some(Ok(desired)) = parsed else {
             return;
         };

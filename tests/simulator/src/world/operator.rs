@@ -1,6 +1,5 @@
 //! Simulates the operator's reconcile, with optional fault injection.
 
-use std::borrow::Cow;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Waker};
@@ -15,6 +14,7 @@ use guestcluster_planner::model::action::{
 };
 use guestcluster_planner::model::desired::{Desired, Identity, SpecErrors};
 use guestcluster_planner::model::observed::{GuestPod, Observed, Probe};
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_planner::plan::{plan, plan_for_invalid_spec};
 use guestcluster_planner::report;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -94,13 +94,14 @@ impl World {
     pub fn reconcile(&mut self, fault: ReconcileFault) -> Plan {
         self.wait = None;
         let is_admitted = self.admit();
-        let Some(cluster) = self.in_force().filter(|_| is_admitted).map(Cow::into_owned) else {
+        let Some(cluster) = self.in_force().filter(|_| is_admitted) else {
             return Plan::default();
         };
         let previous = cluster.status.clone().unwrap_or_default();
         let (desired, errors) = Desired::parse_partial(&cluster, &self.settings());
         let failures = self.failures;
         let observed = self.view(fault);
+        self.keep_history(&cluster, &desired);
         if let Some(status) = promote(&desired, &observed, &previous, self.now) {
             // The operator reconciles again at once.
             self.record("another spec is put in force");
@@ -147,11 +148,7 @@ impl World {
         plan
     }
 
-    pub(super) fn write_status(&mut self, mut status: GuestClusterStatus) {
-        if let Some(class) = status.class.as_mut().filter(|_| self.class.is_some()) {
-            class.requested = None;
-        }
-        (status.edited_spec, status.specs) = (None, None);
+    pub(super) fn write_status(&mut self, status: GuestClusterStatus) {
         self.former.take_if(|_| status.original_uid.is_some());
         if let Some(cluster) = &mut self.cluster {
             cluster.status = Some(status);
@@ -261,7 +258,7 @@ impl World {
                 cluster.metadata.finalizers =
                     Some(vec![guestcluster_api::labels::FINALIZER.to_owned()]);
             }
-            Action::RemoveFinalizer if Identity::of(cluster).orphaning => self.reapply(),
+            Action::RemoveFinalizer if Identity::of(&*cluster).orphaning => self.reapply(),
             Action::RemoveFinalizer => {
                 cluster.metadata.finalizers = None;
                 if cluster.metadata.deletion_timestamp.is_some() {
@@ -315,7 +312,7 @@ impl World {
             Action::UpgradeAddons { version } => {
                 let repository = self
                     .in_force()
-                    .and_then(|c| c.spec.image_repository.clone());
+                    .and_then(|c| c.running.image_repository.clone());
                 self.guest.addons =
                     Some(repository.map_or(version.clone(), |r| format!("{r}:{version}")));
             }
@@ -490,7 +487,7 @@ fn keep_times(status: &mut GuestClusterStatus, previous: &GuestClusterStatus) {
 
 /// Plans and reports as the operator does.
 pub(super) fn decide(
-    cluster: &GuestCluster,
+    cluster: &ResolvedGuest,
     (desired, errors): (&Desired, Option<&SpecErrors>),
     observed: &Observed,
     now: Timestamp,

@@ -86,7 +86,7 @@ impl World {
 
     /// Until the take-back, the guest's objects have another UID in their labels.
     pub(super) fn observe_predecessor(&self) -> Option<Observed> {
-        let uid = Identity::of(self.former.as_ref()?).uid;
+        let uid = Identity::of(self.former.as_deref()?).uid;
         let holders = record::holders(self.cluster_name())
             .map(|name| self.objects.secrets.get(&name).cloned());
         let predecessor = Some(record::predecessor(

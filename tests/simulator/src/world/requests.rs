@@ -24,10 +24,8 @@ impl World {
 
     /// Makes a request from what status shows, or cancels it.
     pub fn request(&mut self, request: Request, machine: &str, is_on: bool) {
-        let cluster = self.cluster.as_ref().filter(|_| is_on);
-        let value = cluster
-            .and_then(|cluster| request.value(cluster, machine))
-            .cloned();
+        let cluster = self.in_force().filter(|_| is_on);
+        let value = cluster.and_then(|cluster| cluster.request_value(request, machine).cloned());
         self.set_annotation(&format!("{}{machine}", request.prefix()), value);
     }
 

@@ -110,7 +110,7 @@ impl World {
         for canary in &mut fleet.guests {
             if canary
                 .cluster()
-                .is_some_and(|own| releases(&fleet.rollout, &class, own))
+                .is_some_and(|own| releases(&fleet.rollout, &class, &own.clone().into()))
             {
                 settle(canary);
             }

@@ -12,7 +12,7 @@ impl World {
         let mut state = SecurityState::default();
         let is_on = self
             .in_force()
-            .is_some_and(|c| needs_requests(&c.spec.security, &self.objects.secrets));
+            .is_some_and(|c| needs_requests(&c.running.security, &self.objects.secrets));
         let requests = self.guest.nodes.keys().filter_map(|node| {
             let address = self.objects.vmis.get(node)?.address.as_ref()?;
             let subject = Subject {

@@ -94,12 +94,9 @@ impl World {
 
     pub(super) fn volumes(&self) -> Option<BTreeMap<String, Volume>> {
         let cluster = self.in_force();
-        let specs = cluster.iter().flat_map(|cluster| {
-            // Unlike the requested spec, it includes a class's edits that wait.
-            let sources = cluster.status.iter().flat_map(|status| &status.specs);
-            let accepted = sources.map(|specs| &specs.accepted);
-            accepted.chain([&cluster.spec, cluster.requested_spec()])
-        });
+        let specs = cluster
+            .iter()
+            .flat_map(|cluster| cluster.possible_specs().chain([&*cluster.requested]));
         let images = specs.flat_map(guestcluster_api::spec::GuestClusterSpec::images);
         let of_users = images.filter_map(|image| Some(&image.pvc.as_ref()?.name));
         let pvcs = self.objects.pvcs.keys().chain(of_users);

@@ -1,6 +1,7 @@
 //! A restore neither guesses at the backup nor discards a state that it could have saved.
 
 use guestcluster_api::backup::BackupLocation;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 
 use super::*;
 
@@ -38,7 +39,12 @@ async fn makes_no_guess_between_histories() {
     let (command, _) = site(&options, items, Value::Null);
     let successor: GuestCluster = serde_json::from_value(cluster("Completed")).unwrap();
     for guest in [None, Some(&successor)] {
-        let error = command.source(guest).await.err().unwrap().to_string();
+        let error = command
+            .source(guest.cloned().map(Into::into).as_ref())
+            .await
+            .err()
+            .unwrap()
+            .to_string();
         for line in [
             "(guest lost): --backup day-2",
             "(guest own): --backup day-3",
@@ -62,7 +68,7 @@ async fn restore(flag: &str, answers: &str, has_policy: bool, outcome: &Value) -
     let line = format!("restore prod --yes {flag}");
     let options = Line::parse_from(line.split_whitespace()).options;
     let (command, requests) = site(&options, vec![backup(1, "own", true)], outcome.clone());
-    let guest = InForce::new(serde_json::from_value(guest).unwrap());
+    let guest = ResolvedGuest::new(serde_json::from_value(guest).unwrap());
     let error = Box::pin(command.request(&guest)).await.err();
     let requests = requests.lock().unwrap();
     let writes = requests

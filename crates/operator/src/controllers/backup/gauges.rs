@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use guestcluster_api::backup::GuestClusterBackup;
 use guestcluster_api::conditions::Reason;
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::features::backup::{self, History};
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::clock::now;
 use guestcluster_runtime::metrics::Sink;
 use guestcluster_runtime::store::NamespacedName;
@@ -46,7 +46,7 @@ pub(crate) fn gauges(sink: &mut Sink<'_>, stores: &Stores) {
 /// Guests without `spec.backup` have no series.
 fn emit(
     sink: &mut Sink<'_>,
-    clusters: &[Arc<GuestCluster>],
+    clusters: &[Arc<ResolvedGuest>],
     all: &[Arc<GuestClusterBackup>],
     storage: &StorageChecks,
     now: Timestamp,
@@ -101,7 +101,7 @@ mod tests {
         Timestamp::from_second(second).unwrap()
     }
 
-    fn cluster(name: &str, backup: &Value) -> Arc<GuestCluster> {
+    fn cluster(name: &str, backup: &Value) -> Arc<ResolvedGuest> {
         let cluster = json!({
             "metadata": { "namespace": "n", "name": name, "uid": name },
             "spec": { "version": "v1.36.3", "image": { "pvc": { "name": "i" } }, "backup": backup },

@@ -13,7 +13,8 @@ use guestcluster_pki::{CertificateAuthority, ClientProfile, Validity};
 use guestcluster_planner::features::backup::pod::Pods;
 use guestcluster_planner::model::action::CaKind;
 use guestcluster_planner::model::backup::TIMEOUT;
-use guestcluster_planner::model::desired::{Desired, InForce};
+use guestcluster_planner::model::desired::Desired;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::clock::now;
 use guestcluster_runtime::events::{EventRecord, Severity};
 use k8s_openapi::ByteString;
@@ -110,8 +111,12 @@ impl Reconcile<'_> {
         }))
     }
 
-    async fn resources(&self, cluster: &InForce, desired: &Desired) -> Result<Vec<Value>, Error> {
-        let mut objects = vec![json!(cluster.to_stored())];
+    async fn resources(
+        &self,
+        cluster: &ResolvedGuest,
+        desired: &Desired,
+    ) -> Result<Vec<Value>, Error> {
+        let mut objects = vec![json!(cluster.to_backup())];
         for name in CaKind::required(desired).map(|kind| kind.secret(&self.guest.name)) {
             let secret: Option<Secret> = self.read(&name).await?;
             objects.push(json!(secret.ok_or(Error::NoSecret(name))?));
@@ -197,17 +202,13 @@ struct Usage<'a> {
 
 type Usages<'a> = BTreeMap<&'a str, Usage<'a>>;
 
-/// Returns the Secrets and the ConfigMaps that the spec refers to.
-fn references(spec: &GuestClusterSpec) -> (Usages<'_>, Usages<'_>) {
-    add_references(spec, Usages::new(), Usages::new())
-}
-
-/// Includes those of a waiting edit, with which a guest of a class is recreated.
-fn all_references(cluster: &InForce) -> (Usages<'_>, Usages<'_>) {
-    let waiting = cluster.status.iter().flat_map(|status| &status.specs);
-    waiting.fold(references(&cluster.spec), |(secrets, maps), specs| {
-        add_references(&specs.candidate, secrets, maps)
-    })
+/// Returns the Secrets and ConfigMaps that the spec refers to, also with an edit that waits.
+fn all_references(cluster: &ResolvedGuest) -> (Usages<'_>, Usages<'_>) {
+    cluster
+        .possible_specs()
+        .fold(Default::default(), |(secrets, maps), spec| {
+            add_references(spec, secrets, maps)
+        })
 }
 
 fn add_references<'a>(
@@ -294,7 +295,7 @@ mod tests {
         let spec = |name| json!({ "version": "v1.36.3", "image": { "registry": name, "pullSecret": name } });
         let status = json!({ "revision": { "spec": spec("old").to_string() } });
         let guest = json!({ "metadata": {}, "spec": spec("new"), "status": status });
-        let guest = InForce::new(serde_json::from_value(guest).unwrap());
+        let guest = ResolvedGuest::new(serde_json::from_value(guest).unwrap());
         assert_eq!(
             all_references(&guest).0.into_keys().collect::<Vec<_>>(),
             ["new", "old"]
@@ -308,7 +309,7 @@ mod tests {
         let saved = |name: &str, label: &str, bytes: usize| {
             let content = ByteString((0..bytes).map(|_| rand::random()).collect());
             let metadata = json!({ "name": name, "labels": { labels::ADDON_SOURCE: label } });
-            references(&spec).0["a"]
+            add_references(&spec, Usages::new(), Usages::new()).0["a"]
                 .select(json!({ "metadata": metadata, "data": { "k": content } }))
         };
         assert_eq!(saved("unlabelled", "", 1), None);
@@ -331,7 +332,7 @@ mod tests {
             "node": { "files": [{ "path": "/a", "secretKeyRef": { "name": "files", "key": "a" } }] },
         });
         let spec = serde_json::from_value(spec).unwrap();
-        let (secrets, maps) = references(&spec);
+        let (secrets, maps) = add_references(&spec, Usages::new(), Usages::new());
         let saved = |usage: &Usage<'_>, label: &str| {
             let data =
                 json!({ "a": "", "secretKey": "", "tls.key": "", "ca": "-----BEGIN CERTIFICATE" });

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::class::GuestClusterClass;
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_external_apis::core::HostCondition;
 use guestcluster_planner::fleet::class::rollout::daemon_sets::DaemonSetProgress;
 use guestcluster_planner::fleet::class::rollout::refresh::is_refresh_due;
@@ -11,6 +10,7 @@ use guestcluster_planner::fleet::class::rollout::{
     InfraVersions, Input, is_finished, is_stage_due, plan,
 };
 use guestcluster_planner::model::observed::Probe;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::clock::now;
 use guestcluster_runtime::events::{EventRecord, Severity};
 use k8s_openapi::api::apps::v1::DaemonSet;
@@ -26,7 +26,7 @@ impl Reconcile<'_> {
     pub(super) async fn advance_rollouts(
         &self,
         class: Option<&GuestClusterClass>,
-        guests: &[&GuestCluster],
+        guests: &[&ResolvedGuest],
     ) -> Result<bool, Error> {
         let stores = self.context.stores;
         let mut rollouts = stores.rollouts.all();
@@ -42,7 +42,7 @@ impl Reconcile<'_> {
                     rollout,
                     class,
                     guests,
-                    rejection: &|guest| Some(stores.admit(guest, |_| true)?.rejection?.message),
+                    rejection: &|guest| stores.rejection_of_update(guest),
                     infra,
                     now: now(),
                 })

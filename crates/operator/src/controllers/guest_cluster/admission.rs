@@ -5,17 +5,15 @@ use std::time::Duration;
 use guestcluster_api::class::AppliedClass;
 use guestcluster_api::conditions::Reason;
 use guestcluster_api::spec::GuestCluster;
-use guestcluster_planner::fleet::class::rollout::releases;
-use guestcluster_planner::fleet::class::rollout::withdrawal::with_rollouts;
-use guestcluster_planner::fleet::class::{frozen, needs_admission, refuse_restore, reject};
-use guestcluster_planner::model::access::only_revokes;
-use guestcluster_planner::model::desired::InForce;
+use guestcluster_planner::fleet::class::reject;
+use guestcluster_planner::fleet::class::sequence::{DryRun, Outcome, Step, outcome};
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_planner::report::class::guest_status;
 use guestcluster_runtime::apply::Writer;
 use guestcluster_runtime::clock::now;
-use guestcluster_runtime::error::Error as CallError;
 use guestcluster_runtime::queue::Requeue;
 use guestcluster_runtime::store::NamespacedName;
+use kube::Api;
 use kube::api::PostParams;
 
 use super::events::publish_transitions;
@@ -42,55 +40,76 @@ impl Admission<'_> {
     pub(super) async fn admit(
         &self,
         key: &NamespacedName,
-        cluster: &InForce,
+        cluster: &ResolvedGuest,
     ) -> Result<Option<Requeue>, Error> {
-        if cluster.metadata.deletion_timestamp.is_some() && !cluster.is_protected() {
-            return Ok(None);
-        }
-        let Some(namespace) = self.stores.namespace_of(cluster) else {
-            return Ok(Some(Requeue::After(STALE_CACHE_RETRY)));
-        };
-        if !needs_admission(cluster, &namespace) {
-            return Ok(None);
-        }
         let mut state = self.states.take(key);
-        let written = self.update_class(key, cluster, &mut state).await;
+        let outcome = self.run(key, cluster, &mut state).await;
+        // A request that failed is repeated.
+        state
+            .dry_run
+            .take_if(|(_, result)| matches!(result, DryRun::Failed(_)));
         self.states.put(key, state);
-        if written? || self.check_restore(key, cluster).await? {
-            return Ok(Some(Requeue::After(Duration::ZERO)));
-        }
-        let is_rejected = !only_revokes(cluster)
-            && cluster
-                .class()
-                .is_some_and(|class| class.effective_spec.is_none());
-        if is_rejected {
-            self.states.health.forget(key);
-        }
-        Ok(is_rejected.then_some(Requeue::After(REJECTED_RETRY)))
+        outcome
     }
 
-    /// Returns whether `status.class` has changed.
-    async fn update_class(
+    async fn run(
         &self,
         key: &NamespacedName,
-        cluster: &InForce,
+        cluster: &ResolvedGuest,
         state: &mut ClusterState,
-    ) -> Result<bool, Error> {
-        if self.next_class(key, cluster, state).await.as_ref() == cluster.class() {
-            return Ok(false);
+    ) -> Result<Option<Requeue>, Error> {
+        let mut guard = None;
+        loop {
+            let Some(step) = self
+                .stores
+                .admission_step(key, cluster, state.dry_run.as_ref())
+            else {
+                return Ok(Some(Requeue::After(STALE_CACHE_RETRY)));
+            };
+            match step {
+                Step::DryRun(spec) => {
+                    let result = self.validate(key, &spec).await;
+                    state.dry_run = Some((spec, result));
+                }
+                // Decide again under the lock, and hold it until the cache has the result. Otherwise
+                // two guests could both take the rest of a quota.
+                Step::Record(_) if guard.is_none() => {
+                    guard = Some(self.states.admission.lock().await)
+                }
+                Step::Record(class) => {
+                    if !self.record(key, cluster, class.map(|class| *class)).await? {
+                        // The API server stores no other class, so the guest keeps the one that it has.
+                        let outcome = outcome(cluster, &|| self.stores.listed_backups(key));
+                        return self.conclude(key, cluster, outcome).await;
+                    }
+                    state.forget_spec();
+                    while is_behind(self.reporter.status.expectations, key) {
+                        tokio::time::sleep(CACHE_POLL).await;
+                    }
+                    return Ok(Some(Requeue::After(Duration::ZERO)));
+                }
+                Step::Conclude(outcome) => return self.conclude(key, cluster, outcome).await,
+            }
         }
-        // Decide again under the lock, and hold it until the cache has the result. Otherwise two
-        // guests could both take the rest of a quota.
-        let _guard = self.states.admission.lock().await;
-        let class = self.next_class(key, cluster, state).await;
-        if !self.record(key, cluster, class).await? {
-            return Ok(false);
-        }
-        state.forget_spec();
-        while is_behind(self.reporter.status.expectations, key) {
-            tokio::time::sleep(CACHE_POLL).await;
-        }
-        Ok(true)
+    }
+
+    async fn conclude(
+        &self,
+        key: &NamespacedName,
+        cluster: &ResolvedGuest,
+        outcome: Outcome,
+    ) -> Result<Option<Requeue>, Error> {
+        Ok(match outcome {
+            Outcome::Plan => None,
+            Outcome::RefuseRestore(status) => {
+                self.reporter.apply(key, cluster, &status).await?;
+                Some(Requeue::After(Duration::ZERO))
+            }
+            Outcome::Wait => {
+                self.states.health.forget(key);
+                Some(Requeue::After(REJECTED_RETRY))
+            }
+        })
     }
 
     /// Returns whether the status has changed. An effective spec that cannot be stored is rejected, so
@@ -98,7 +117,7 @@ impl Admission<'_> {
     pub(super) async fn record(
         &self,
         key: &NamespacedName,
-        cluster: &InForce,
+        cluster: &ResolvedGuest,
         class: Option<AppliedClass>,
     ) -> Result<bool, Error> {
         let write = async |class| {
@@ -119,102 +138,28 @@ impl Admission<'_> {
         }
     }
 
-    /// Returns whether a new restore was refused. It must not reach the planner in that case.
-    async fn check_restore(&self, key: &NamespacedName, cluster: &InForce) -> Result<bool, Error> {
-        let backups = || {
-            let is_listed = self.stores.backups.is_ready();
-            is_listed.then(|| self.stores.backups_of(key))
-        };
-        let Some(status) = refuse_restore(cluster, backups) else {
-            return Ok(false);
-        };
-        self.reporter.apply(key, cluster, &status).await?;
-        Ok(true)
-    }
-
-    async fn next_class(
-        &self,
-        key: &NamespacedName,
-        cluster: &InForce,
-        state: &mut ClusterState,
-    ) -> Option<AppliedClass> {
-        let previous = cluster.class();
-        if !self.stores.classes.is_ready() && cluster.requested_spec().class_ref.is_some() {
-            let current =
-                previous.filter(|class| class.observed_generation == cluster.metadata.generation);
-            let message = "Cannot list GuestClusterClasses yet: check that their CRD is installed";
-            return frozen(cluster)
-                .or_else(|| current.cloned())
-                .or_else(|| Some(reject(cluster, Reason::Pending, message)));
-        }
-        let rollouts = self.stores.rollouts.all();
-        let next = self.stores.admit(cluster, |class| {
-            rollouts
-                .iter()
-                .any(|rollout| releases(rollout, class, cluster))
-        })?;
-        let class = self.stores.class_of(&next);
-        let next = with_rollouts(
-            next,
-            cluster,
-            class.as_deref(),
-            rollouts.iter().map(AsRef::as_ref),
-            now(),
-        );
-        if next.name.is_none()
-            || previous.is_some_and(|class| class.effective_spec == next.effective_spec)
-        {
-            state.validated = None;
-            return Some(next);
-        }
-        if state.validated.as_ref().map(|(spec, _)| spec) != next.effective_spec.as_ref() {
-            match self.validate(key, &next).await {
-                Ok(error) => {
-                    state.validated = next.effective_spec.clone().map(|spec| (spec, error));
-                }
-                Err(error) => {
-                    return Some(reject(
-                        cluster,
-                        Reason::Pending,
-                        &format!("Cannot validate the spec: {error}"),
-                    ));
-                }
-            }
-        }
-        match &state.validated {
-            Some((_, Some(error))) => Some(reject(
-                cluster,
-                Reason::ClassViolation,
-                &format!("Merged with its class, {error}"),
-            )),
-            _ => Some(next),
-        }
-    }
-
-    /// Returns the CRD's objection to the effective spec, if it has one.
-    async fn validate(
-        &self,
-        key: &NamespacedName,
-        class: &AppliedClass,
-    ) -> Result<Option<String>, CallError> {
-        let api = self.reporter.clusters(key);
-        let object = GuestCluster::new(&key.name, class.spec().unwrap_or_default());
+    async fn validate(&self, key: &NamespacedName, spec: &str) -> DryRun {
+        let api = Api::namespaced(self.reporter.client.clone(), &key.namespace);
+        let object = GuestCluster::new(&key.name, serde_json::from_str(spec).unwrap_or_default());
         let params = PostParams {
             dry_run: true,
             ..PostParams::default()
         };
         let call = async {
             match api.create(&params, &object).await {
-                Err(kube::Error::Api(status)) if follows_validation(&status) => Ok(None),
+                Err(kube::Error::Api(status)) if follows_validation(&status) => Ok(DryRun::Valid),
                 Err(kube::Error::Api(status)) if status.is_invalid() => {
-                    Ok(Some(status.message.clone()))
+                    Ok(DryRun::Invalid(status.message.clone()))
                 }
-                result => result.map(|_| None),
+                result => result.map(|_| DryRun::Valid),
             }
         };
-        self.writer
-            .with_timeout(format!("dry run of GuestCluster {key}"), call)
+        let result = self
+            .writer
+            .with_timeout(format!("dry run of GuestCluster {key}"), call);
+        result
             .await
+            .unwrap_or_else(|error| DryRun::Failed(error.to_string()))
     }
 }
 

@@ -1,11 +1,11 @@
 //! Publishes events for actions, failures and condition transitions.
 
 use guestcluster_api::conditions::{ConditionType, Reason};
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_planner::facts::machines::{Phase, recorded};
 use guestcluster_planner::model::action::{Action, CredentialsAction, Kind, RestoreAction};
 use guestcluster_planner::model::observed::Observed;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_planner::model::security::SecurityAction;
 use guestcluster_runtime::error::{Class, Classify};
 use guestcluster_runtime::events::{EventRecord, Events, Severity};
@@ -20,7 +20,7 @@ pub(super) async fn publish_actions(
     run: &Reconcile<'_>,
     execution: &Execution<'_>,
 ) {
-    let (cluster, namespace) = (&**run.scope.cluster, &run.scope.key.namespace);
+    let (cluster, namespace) = (run.scope.cluster, &run.scope.key.namespace);
     let events = execution
         .actions
         .iter()
@@ -32,7 +32,7 @@ pub(super) async fn publish_actions(
 
 pub(crate) async fn publish_transitions(
     recorder: &Events,
-    cluster: &GuestCluster,
+    cluster: &ResolvedGuest,
     after: &GuestClusterStatus,
 ) {
     let before = cluster
@@ -45,6 +45,20 @@ pub(crate) async fn publish_transitions(
         .filter_map(|condition| transition_event(before, condition));
     let published = events.map(|event| recorder.publish(cluster, event));
     futures::future::join_all(published).await;
+}
+
+/// `cluster` is from before the promotion.
+pub(super) async fn publish_promotion(recorder: &Events, cluster: &ResolvedGuest) {
+    if cluster.candidate().is_some() {
+        let event = EventRecord {
+            severity: Severity::Normal,
+            reason: "RolloutStarted",
+            action: "Reconcile",
+            text: format!("Rolling out the edit of {}", cluster.waiting().join(", ")),
+            about: None,
+        };
+        recorder.publish(cluster, event).await;
+    }
 }
 
 /// Returns an event only for errors that need manual intervention.

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_planner::model::action::{Action, Plan};
-use guestcluster_planner::model::desired::{Desired, InForce};
+use guestcluster_planner::model::desired::Desired;
 use guestcluster_planner::model::observed::Observed;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::store::NamespacedName;
 use k8s_openapi::jiff::Timestamp;
 
@@ -14,7 +15,7 @@ use crate::error::Error;
 /// The cluster being reconciled.
 pub(crate) struct Scope<'a> {
     pub(super) key: &'a NamespacedName,
-    pub(super) cluster: &'a InForce,
+    pub(super) cluster: &'a ResolvedGuest,
     pub(super) desired: &'a Desired,
 }
 

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use guestcluster_external_apis::multus::NetworkAttachmentDefinition;
+use guestcluster_planner::fleet::class::sequence::DryRun;
 use guestcluster_planner::model::drift::{Managed, State};
 use guestcluster_planner::model::observed::{Certificate, Etcd, GuestPod, Probe};
 use guestcluster_planner::model::volumes::attachments::Mismatch;
@@ -69,8 +70,8 @@ pub struct ClusterState {
     pub user_data_checked: Option<(i64, Instant)>,
     /// NetworkAttachmentDefinitions by `namespace/name`, with the time they were read.
     pub attachments: BTreeMap<String, (Instant, Probe<Option<NetworkAttachmentDefinition>>)>,
-    /// The effective spec of the last dry run, and the API server's objection to it.
-    pub validated: Option<(String, Option<String>)>,
+    /// The effective spec of the last dry run, and its result.
+    pub dry_run: Option<(String, DryRun)>,
     /// Consoles by machine.
     pub consoles: BTreeMap<String, Console>,
     /// Console reads in progress.

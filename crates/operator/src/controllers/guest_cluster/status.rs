@@ -15,10 +15,10 @@ use std::time::Duration;
 use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::labels;
 use guestcluster_api::operations::Power;
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_planner::facts::mode::is_dormant;
 use guestcluster_planner::model::action::{Action, RestoreAction};
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::apply::{TIMESTAMP_FIELDS, equal_ignoring};
 use guestcluster_runtime::clock::{monotonic, now};
 use guestcluster_runtime::error::Classify;
@@ -27,7 +27,7 @@ use guestcluster_runtime::store::NamespacedName;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::{Api, Client, ResourceExt};
 
-use super::events::{publish_actions, publish_transitions};
+use super::events::{publish_actions, publish_promotion, publish_transitions};
 use super::scope::{Execution, Reconcile, Scope};
 use super::state::{ClusterState, Probes};
 use crate::error::Error;
@@ -194,6 +194,7 @@ impl Reporter<'_> {
         match self.store(scope, status, state).await {
             Ok(Some(_)) => {
                 state.forget_spec();
+                publish_promotion(self.events, scope.cluster).await;
                 Ok(true)
             }
             Err(error) if !(has_revision && is_rejection(&error)) => Err(error),
@@ -219,7 +220,7 @@ impl Reporter<'_> {
     pub(super) async fn apply<'s>(
         self,
         key: &NamespacedName,
-        cluster: &GuestCluster,
+        cluster: &ResolvedGuest,
         status: &'s GuestClusterStatus,
     ) -> Result<Option<Cow<'s, GuestClusterStatus>>, Error> {
         let api = &self.clusters(key);
@@ -246,7 +247,7 @@ impl Reporter<'_> {
         Err(error)
     }
 
-    pub(super) fn clusters(self, key: &NamespacedName) -> Api<GuestCluster> {
+    pub(super) fn clusters(self, key: &NamespacedName) -> Api<ResolvedGuest> {
         Api::namespaced(self.client.clone(), &key.namespace)
     }
 }
@@ -268,7 +269,7 @@ fn is_recent(status: &GuestClusterStatus, age: Option<Duration>) -> bool {
 }
 
 /// After a restart, no earlier result masks a failed probe. The stored status is kept instead.
-fn awaits_probes(cluster: &GuestCluster, probes: &Probes) -> bool {
+fn awaits_probes(cluster: &ResolvedGuest, probes: &Probes) -> bool {
     let is_ready = |c: &Condition| c.type_ == ConditionType::Ready.as_str() && c.status == "True";
     let status = cluster.status.as_ref();
     probes.has_unmasked_failure()
@@ -277,7 +278,7 @@ fn awaits_probes(cluster: &GuestCluster, probes: &Probes) -> bool {
 
 /// Once reported, a pause stops status writes too, unless a condition's status changes. Adoption
 /// needs the whole status of a paused cluster.
-fn stays_paused(cluster: &GuestCluster, after: &GuestClusterStatus) -> bool {
+fn stays_paused(cluster: &ResolvedGuest, after: &GuestClusterStatus) -> bool {
     let Some(before) = &cluster.status else {
         return false;
     };
@@ -304,7 +305,7 @@ fn stays_paused(cluster: &GuestCluster, after: &GuestClusterStatus) -> bool {
 
 /// Decides whether to write `after`. `age` is the time since the last write.
 fn decide(
-    cluster: &GuestCluster,
+    cluster: &ResolvedGuest,
     after: &GuestClusterStatus,
     age: Option<Duration>,
 ) -> Result<Decision, Error> {

@@ -3,17 +3,19 @@
 use std::sync::Arc;
 
 use guestcluster_api::class::GuestClusterClass;
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::fleet::upkeep::{concerns, draining, rollout_progress};
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::clock::now;
 use guestcluster_runtime::metrics::Sink;
 use kube::ResourceExt;
 
 use crate::cache::stores::Stores;
 
-pub(super) fn gauges(sink: &mut Sink<'_>, stores: &Stores, guests: &[Arc<GuestCluster>]) {
+pub(super) fn gauges(sink: &mut Sink<'_>, stores: &Stores, guests: &[Arc<ResolvedGuest>]) {
     for guest in guests {
-        let class = guest.class().and_then(|applied| stores.class_of(applied));
+        let class = guest
+            .class()
+            .and_then(|applied| stores.class_named(applied.name.as_ref()?));
         of_guest(sink, guest, class.as_deref());
     }
     for rollout in stores.rollouts.all() {
@@ -32,7 +34,7 @@ pub(super) fn gauges(sink: &mut Sink<'_>, stores: &Stores, guests: &[Arc<GuestCl
     }
 }
 
-fn of_guest(sink: &mut Sink<'_>, guest: &GuestCluster, class: Option<&GuestClusterClass>) {
+fn of_guest(sink: &mut Sink<'_>, guest: &ResolvedGuest, class: Option<&GuestClusterClass>) {
     let meta = &guest.metadata;
     let namespace = ("namespace", meta.namespace.as_deref().unwrap_or_default());
     let name = ("name", meta.name.as_deref().unwrap_or_default());
@@ -83,6 +85,7 @@ fn of_guest(sink: &mut Sink<'_>, guest: &GuestCluster, class: Option<&GuestClust
 
 #[cfg(test)]
 mod tests {
+    use guestcluster_api::spec::GuestCluster;
     use guestcluster_runtime::metrics::Metrics;
     use serde_json::{from_value, json};
 
@@ -105,7 +108,7 @@ mod tests {
             },
         })).unwrap();
         let metrics = Metrics::new("t");
-        metrics.collect(move |sink| of_guest(sink, &guest, None));
+        metrics.collect(move |sink| of_guest(sink, &guest.clone().into(), None));
         let text = metrics.encode().unwrap();
         let series: Vec<_> = text.lines().filter(|line| line.starts_with("t_")).collect();
         assert_eq!(

@@ -8,10 +8,10 @@ use guestcluster_api::backup::GuestClusterBackup;
 use guestcluster_api::class::GuestClusterClass;
 use guestcluster_api::host_maintenance::HostMaintenance;
 use guestcluster_api::rollout::{GuestClusterRollout, GuestState};
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_external_apis::cdi::DataVolume;
 use guestcluster_external_apis::core::{HostNode, LauncherPod};
 use guestcluster_planner::fleet::maintenance;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::queue::Queue;
 use guestcluster_runtime::store::{NamespacedName, Store};
 use k8s_openapi::api::core::v1::{Pod, ResourceQuota};
@@ -39,12 +39,12 @@ pub(super) struct Triggers {
     pub(super) states: ClusterStates,
     pub(super) analyzer: Analyzer,
     pub(super) capi_machines: CapiMachines,
-    pub(super) clusters: Store<GuestCluster>,
+    pub(super) clusters: Store<ResolvedGuest>,
     pub(super) maintenances: Store<HostMaintenance>,
 }
 
 impl Triggers {
-    pub(super) fn cluster(&self, cluster: &GuestCluster) {
+    pub(super) fn cluster(&self, cluster: &ResolvedGuest) {
         self.analyzer.invalidate();
         self.all_maintenances();
         self.queues.clusters.add(NamespacedName::of(cluster));
@@ -63,7 +63,7 @@ impl Triggers {
         self.all_maintenances();
         self.capi_machines
             .enqueue_clusters_on(&changed.spec.node_name);
-        let is_affected = |cluster: &GuestCluster| {
+        let is_affected = |cluster: &ResolvedGuest| {
             let meta = &cluster.metadata;
             let namespace = meta.namespace.as_deref().unwrap_or_default();
             let name = meta.name.as_deref().unwrap_or_default();
@@ -96,7 +96,7 @@ impl Triggers {
         let name = class.name_any();
         for cluster in self.keys(|cluster| {
             cluster
-                .requested_spec()
+                .requested
                 .class_ref
                 .as_ref()
                 .is_some_and(|class| class.name == name)
@@ -182,7 +182,7 @@ impl Triggers {
         self.clusters_in(&name);
         for cluster in self.keys(|cluster| {
             cluster
-                .spec
+                .running
                 .images()
                 .any(|image| image.namespace() == Some(&name))
         }) {
@@ -218,7 +218,7 @@ impl Triggers {
         }
     }
 
-    fn keys(&self, filter: impl Fn(&GuestCluster) -> bool) -> Vec<NamespacedName> {
+    fn keys(&self, filter: impl Fn(&ResolvedGuest) -> bool) -> Vec<NamespacedName> {
         self.clusters.fold(Vec::new(), |mut keys, cluster| {
             if filter(cluster) {
                 keys.push(NamespacedName::of(cluster.as_ref()));

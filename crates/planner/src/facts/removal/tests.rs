@@ -71,7 +71,7 @@ fn judge(grounds: Grounds, given: &[Given]) -> Result<(), &'static str> {
         "deletion": { "protected": false },
     });
     let cluster = GuestCluster::new("g", from_value(spec).unwrap());
-    let (mut desired, _) = Desired::parse_partial(&cluster, &Settings::default());
+    let (mut desired, _) = Desired::parse_partial(&cluster.clone().into(), &Settings::default());
     let (mut observed, mut status) = <(Observed, GuestClusterStatus)>::default();
     let mut own = meta("own", Some(NAME));
     observed

@@ -2,7 +2,6 @@
 
 use guestcluster_api::backup::{BackupPhase, BackupPolicy, GuestClusterBackup};
 use guestcluster_api::conditions::{ConditionType, Reason};
-use guestcluster_api::spec::GuestCluster;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
@@ -11,18 +10,22 @@ use super::history::History;
 use super::storage::Storage;
 use crate::facts::mode;
 use crate::model::backup::{BackupState, TIMEOUT};
+use crate::model::resolved::ResolvedGuest;
 use crate::model::schedule::Schedule;
 use crate::model::time::after;
 
 /// Returns the state of a guest that has `spec.backup`. `storage` is `None` until the policy's Secrets
 /// and PVC have been read.
 pub fn state(
-    cluster: &GuestCluster,
+    cluster: &ResolvedGuest,
     backups: &[&GuestClusterBackup],
     storage: Option<&Storage>,
     now: Timestamp,
 ) -> Option<BackupState> {
-    let (policy, history) = (cluster.spec.backup.as_ref()?, History::of(cluster, backups));
+    let (policy, history) = (
+        cluster.running.backup.as_ref()?,
+        History::of(cluster, backups),
+    );
     let checked = match (storage, last_problem(cluster)) {
         (None, Some(problem)) => Err(problem),
         _ => check(
@@ -56,7 +59,7 @@ pub fn state(
 }
 
 /// Returns a reported problem that the storage may have caused, so that it survives a restart.
-fn last_problem(cluster: &GuestCluster) -> Option<(Reason, String)> {
+fn last_problem(cluster: &ResolvedGuest) -> Option<(Reason, String)> {
     let mut conditions = cluster.status.as_ref()?.conditions.iter();
     let last = conditions.find(|c| c.type_ == ConditionType::BackupHealthy.as_str())?;
     let mut reasons = [Reason::BackupFailed, Reason::Pending].into_iter();

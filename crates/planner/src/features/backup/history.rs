@@ -6,12 +6,12 @@ use guestcluster_api::backup::{
     BackupPhase, BackupPolicy, GuestClusterBackup, GuestClusterBackupStatus, Rehearsal,
 };
 use guestcluster_api::labels;
-use guestcluster_api::spec::GuestCluster;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 
 use super::{MANUAL, SCHEDULE};
 use crate::model::desired::Identity;
+use crate::model::resolved::ResolvedGuest;
 
 const MAX_AGE_AT_UPGRADE: SignedDuration = SignedDuration::from_hours(6);
 
@@ -27,14 +27,14 @@ pub fn trigger(backup: &GuestClusterBackup) -> Option<&str> {
 }
 
 /// Returns the `status.clusterUID` of the guest's backups.
-pub fn history_uid(cluster: &GuestCluster) -> String {
+pub fn history_uid(cluster: &ResolvedGuest) -> String {
     let status = cluster.status.as_ref();
     let own = status.and_then(|status| status.history_uid.clone());
     own.unwrap_or_else(|| Identity::of(cluster).uid)
 }
 
 /// Returns whether the guest has the CAs of one that ran before, but none of its data.
-fn awaits_data(cluster: &GuestCluster) -> bool {
+fn awaits_data(cluster: &ResolvedGuest) -> bool {
     cluster.status.as_ref().is_some_and(|status| {
         let restore = status.restore.as_ref();
         !status.initialised
@@ -61,7 +61,7 @@ impl Entry<'_> {
 
     /// Returns whether the backup started after the last edit. Generations restart when a guest is
     /// taken back or restored, and do not change with a class revision.
-    fn follows_spec_of(&self, cluster: &GuestCluster) -> bool {
+    fn follows_spec_of(&self, cluster: &ResolvedGuest) -> bool {
         let since = cluster
             .class()
             .and_then(|class| class.effective_since.as_ref());
@@ -74,7 +74,7 @@ impl Entry<'_> {
 
     /// Returns whether an upgrade may rely on the backup. Retention may soon delete a scheduled one,
     /// and an upgrade can wait for days after an earlier one.
-    pub(super) fn serves_upgrade(&self, cluster: &GuestCluster, now: Timestamp) -> bool {
+    pub(super) fn serves_upgrade(&self, cluster: &ResolvedGuest, now: Timestamp) -> bool {
         let ended = self.status.completion_time.as_ref();
         self.follows_spec_of(cluster)
             && self.trigger() != Some(SCHEDULE)
@@ -98,7 +98,7 @@ pub struct History<'a>(Vec<Entry<'a>>);
 
 impl<'a> History<'a> {
     /// Selects the guest's backups.
-    pub fn of(cluster: &GuestCluster, backups: &[&'a GuestClusterBackup]) -> Self {
+    pub fn of(cluster: &ResolvedGuest, backups: &[&'a GuestClusterBackup]) -> Self {
         if awaits_data(cluster) {
             return Self(Vec::new());
         }

@@ -3,7 +3,6 @@
 use guestcluster_api::backup::{BackupPolicy, GuestClusterBackup, GuestClusterBackupSpec};
 use guestcluster_api::conditions::{ConditionType, Reason};
 use guestcluster_api::labels;
-use guestcluster_api::spec::GuestCluster;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 
@@ -12,6 +11,7 @@ use super::storage::Storage;
 use super::task::{self, Task};
 use super::{Input, RETRY_AFTER, SCHEDULE, Step, UPGRADE, has_passed, remove, start};
 use crate::model::desired::Identity;
+use crate::model::resolved::ResolvedGuest;
 use crate::model::schedule::Schedule;
 
 /// How long the first backup waits for a new guest to become Ready.
@@ -28,7 +28,7 @@ struct Due<'a> {
 pub(super) fn next_step<'a>(input: &Input<'a>, storage: &Storage) -> Option<Step<'a>> {
     // Waiting instead of failing spares the retry delay once the storage is fixed.
     let cluster = input.cluster.filter(|_| storage.error.is_none())?;
-    let policy = cluster.spec.backup.as_ref()?;
+    let policy = cluster.running.backup.as_ref()?;
     let history = History::of(cluster, input.backups);
     let current = history.at(policy);
     let rehearsal = due_rehearsal(policy, &current, storage, input.now);
@@ -64,7 +64,7 @@ pub(super) fn due_among<'a>(
     let due = [
         upgrade_backup(
             cluster,
-            &history.at(cluster.spec.backup.as_ref()?),
+            &history.at(cluster.running.backup.as_ref()?),
             input.now,
         ),
         scheduled_backup(cluster, &history, input.now),
@@ -106,7 +106,7 @@ fn due_rehearsal<'a>(
 }
 
 fn upgrade_backup<'a>(
-    cluster: &GuestCluster,
+    cluster: &ResolvedGuest,
     history: &History<'a>,
     now: Timestamp,
 ) -> Option<Due<'a>> {
@@ -129,12 +129,12 @@ fn upgrade_backup<'a>(
 
 /// After missed runs, only the latest is made up for. A new destination or key gets a backup at once.
 fn scheduled_backup<'a>(
-    cluster: &GuestCluster,
+    cluster: &ResolvedGuest,
     history: &History<'a>,
     now: Timestamp,
 ) -> Option<Due<'a>> {
     let policy = cluster
-        .spec
+        .running
         .backup
         .as_ref()
         .filter(|policy| !policy.suspend)?;
@@ -181,7 +181,7 @@ fn due<'a>(
     })
 }
 
-fn create<'a>(input: &Input<'a>, cluster: &GuestCluster, due: &Due<'_>) -> Step<'a> {
+fn create<'a>(input: &Input<'a>, cluster: &ResolvedGuest, due: &Due<'_>) -> Step<'a> {
     let identity = Identity::of(cluster);
     let name_for = |uid: &str| format!("{}-{}-{}", identity.name, due.stem, task::short_id(uid));
     // The suffix separates attempts, and guests that had the same name.

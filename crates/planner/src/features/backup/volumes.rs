@@ -44,7 +44,7 @@ pub fn next_step<'a>(
     volumes: &BTreeMap<String, Disk>,
     snapshots: Option<&BTreeMap<String, Snapshot>>,
 ) -> Option<Step<'a>> {
-    if input.cluster.is_some_and(|cluster| cluster.spec.paused) {
+    if input.cluster.is_some_and(|cluster| cluster.running.paused) {
         return None;
     }
     input.backups.iter().find_map(|&backup| {

@@ -1,5 +1,7 @@
 //! The CredentialsUpToDate condition and `status.credentials`.
 
+use std::collections::BTreeSet;
+
 use guestcluster_api::conditions::Reason;
 use guestcluster_api::names;
 use guestcluster_api::operations::Mode;
@@ -48,6 +50,11 @@ pub(crate) fn is_in_use(facts: &Facts<'_>) -> bool {
         || facts.status.access.is_some()
         || facts.desired.source.has_held_rotation
         || !facts.desired.source.withdrawn_access.is_empty()
+        || facts
+            .status
+            .revision
+            .iter()
+            .any(|own| !own.withdrawn.is_empty())
         || rotation::keys(facts.desired, facts.observed).serial > 0
 }
 
@@ -68,15 +75,32 @@ fn withdrawal(facts: &Facts<'_>) -> Option<Verdict> {
         };
         return Some(no(Reason::Revoking, message));
     }
-    let withdrawn = &desired.source.withdrawn_access;
-    if let Some(listed) = withdrawn.chunks(MAX_LISTED).next() {
+    let revision = status.revision.as_deref();
+    let on_machines = revision.iter().flat_map(|own| &own.withdrawn);
+    let withdrawn: BTreeSet<_> = desired
+        .source
+        .withdrawn_access
+        .iter()
+        .chain(on_machines)
+        .collect();
+    if !withdrawn.is_empty() {
+        let listed: Vec<_> = withdrawn
+            .iter()
+            .take(MAX_LISTED)
+            .map(|own| own.as_str())
+            .collect();
         let more = withdrawn.len() - listed.len();
         let more = (more > 0).then(|| format!(" and {more} more"));
         let message = format!(
-            "Withdrawn access works until a waiting edit is rolled out: {}{}. See the UpToDate condition",
+            "Withdrawn access works until its edit is rolled out: {}{}. See the UpToDate condition",
             listed.join(", "),
             more.unwrap_or_default()
         );
+        return Some(no(Reason::Revoking, message));
+    }
+    if revision.is_some_and(|own| own.changes_sign_in) {
+        let message =
+            "No further group is bound until every API server has the new sign-in settings";
         return Some(no(Reason::Revoking, message));
     }
     let is_unread =

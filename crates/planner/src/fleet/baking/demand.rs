@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use guestcluster_api::conditions::{ConditionType, Reason};
-use guestcluster_api::operations::{Activity, Signals};
-use guestcluster_api::spec::{Disk, GuestCluster, GuestClusterSpec, Toleration};
+use guestcluster_api::operations::Activity;
+use guestcluster_api::spec::{Disk, GuestClusterSpec, Toleration};
 use guestcluster_api::status::NodeImageStatus;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
@@ -15,7 +15,7 @@ use crate::model::baking::{
     predates,
 };
 use crate::model::digest::digest;
-use crate::model::revision::candidate;
+use crate::model::resolved::ResolvedGuest;
 
 /// Where a bake would run for one guest. No guest has a say in what is installed.
 pub(super) struct Request {
@@ -68,14 +68,14 @@ impl<'a> Demand<'a> {
     fn add(
         &mut self,
         site: &BakeSettings,
-        guest: &'a GuestCluster,
+        guest: &'a ResolvedGuest,
         images: &[&'a NodeImage],
         now: Timestamp,
     ) {
         let status = guest.status.as_ref();
         let in_use = status.map_or(&[][..], |status| &status.node_images);
         let next = status.and_then(|status| status.next_node_image.as_deref());
-        let earlier = status.and_then(|status| before_upgrade(&guest.spec, status, in_use));
+        let earlier = status.and_then(|status| before_upgrade(&guest.running, status, in_use));
         let current = in_force(guest);
         self.listed.extend(in_use.iter().map(id));
         self.kept
@@ -90,7 +90,7 @@ impl<'a> Demand<'a> {
         let usable: Vec<_> = usable.map(|image| image.status()).collect();
         // A guest without an image may fall back on an old one.
         if current.is_none_or(|current| !usable.contains(&current)) {
-            let may_go_back = status.is_none_or(|status| is_restoring(&guest.spec, status));
+            let may_go_back = status.is_none_or(|status| is_restoring(&guest.running, status));
             let fallbacks = usable.iter().filter(|image| {
                 baked_specs(guest).any(|spec| may_go_back || image.version == spec.version)
             });
@@ -99,7 +99,9 @@ impl<'a> Demand<'a> {
         for spec in baked_specs(guest) {
             // Any image of the old version will do for repairs while an upgrade waits.
             let version = &spec.version;
-            let is_left = candidate(guest).is_some_and(|next| next.version != *version);
+            let is_left = guest
+                .candidate()
+                .is_some_and(|next| next.version != *version);
             let after = spec
                 .rollout_after
                 .as_ref()
@@ -135,7 +137,7 @@ fn id(image: &NodeImageStatus) -> (&str, &str) {
 
 pub(super) fn of<'a>(
     site: &BakeSettings,
-    guests: &[&'a GuestCluster],
+    guests: &[&'a ResolvedGuest],
     images: &[&'a NodeImage],
     now: Timestamp,
 ) -> Demand<'a> {
@@ -146,7 +148,7 @@ pub(super) fn of<'a>(
     demand
 }
 
-fn may_bake(guest: &GuestCluster) -> bool {
+fn may_bake(guest: &ResolvedGuest) -> bool {
     // Such a bake could not finish.
     let hopeless = [
         Reason::NamespaceNotForGuests,
@@ -157,6 +159,6 @@ fn may_bake(guest: &GuestCluster) -> bool {
     let mut conditions = guest.status.iter().flat_map(|status| &status.conditions);
     conditions
         .any(|c| c.type_ == ConditionType::Accepted.as_str() && !hopeless.contains(&&*c.reason))
-        && guest.has_effective_spec()
-        && Signals::of(guest).hold(Activity::Baking).is_none()
+        && guest.is_accepted
+        && guest.signals().hold(Activity::Baking).is_none()
 }

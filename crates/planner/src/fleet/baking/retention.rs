@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::conditions::{ConditionType, Reason};
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_capacity::Requests;
 use k8s_openapi::api::core::v1::ResourceQuota;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -14,6 +13,7 @@ use crate::model::action::Blocker;
 use crate::model::baking::NodeImage;
 use crate::model::desired::{Desired, Settings};
 use crate::model::observed::Infra;
+use crate::model::resolved::ResolvedGuest;
 
 /// Longer than the 1,000 s that CDI may wait before it requests a refused PVC again.
 const PAUSE: SignedDuration = SignedDuration::from_mins(20);
@@ -63,7 +63,7 @@ impl Retention {
         &mut self,
         plan: &mut BakePlan<'a>,
         infra: &Infra,
-        guests: &[&GuestCluster],
+        guests: &[&ResolvedGuest],
         quotas: impl Fn(&str) -> Quotas,
         now: Timestamp,
     ) -> Vec<&'a NodeImage> {
@@ -114,7 +114,7 @@ enum Need {
     Now,
 }
 
-fn need(image: &NodeImage, infra: &Infra, guests: &[&GuestCluster], quotas: &Quotas) -> Need {
+fn need(image: &NodeImage, infra: &Infra, guests: &[&ResolvedGuest], quotas: &Quotas) -> Need {
     let own = image.status();
     if quotas.limits.is_empty() {
         return Need::None;
@@ -138,12 +138,12 @@ fn need(image: &NodeImage, infra: &Infra, guests: &[&GuestCluster], quotas: &Quo
         return Need::Now;
     }
     let neighbours = guests.iter().filter(|guest| {
-        guest.metadata.namespace.as_ref() == Some(&own.namespace) && guest.has_effective_spec()
+        guest.metadata.namespace.as_ref() == Some(&own.namespace) && guest.is_accepted
     });
     let needs = neighbours.filter_map(|guest| {
         let (status, desired) = (
             guest.status.as_ref()?,
-            Desired::parse(guest, &Settings::default()).ok()?,
+            Desired::of(guest, &Settings::default()).ok()?,
         );
         desired
             .pools

@@ -1,16 +1,18 @@
 //! Lets a guest return from the edit of a restore. Admitting its earlier spec again could fail, for
 //! example above a lowered quota.
 
+use std::sync::Arc;
+
 use guestcluster_api::class::{AppliedClass, BeforeRestore};
 use guestcluster_api::restore::Edit;
-use guestcluster_api::spec::GuestCluster;
 
-use crate::model::revision::inferred::{reverted, was_in_force};
+use crate::model::resolved::ResolvedGuest;
+use crate::model::revision::restore_patch::{reverted, was_in_force};
 
 /// Returns the `status.class` that `decide` gives the guest, after undoing a withdrawn edit.
 pub(super) fn track(
-    cluster: &GuestCluster,
-    decide: impl Fn(&GuestCluster) -> Option<AppliedClass>,
+    cluster: &ResolvedGuest,
+    decide: impl Fn(&ResolvedGuest) -> Option<AppliedClass>,
 ) -> Option<AppliedClass> {
     let Some(before) = withdrawn(cluster) else {
         return remember(cluster, decide);
@@ -20,14 +22,14 @@ pub(super) fn track(
 
 /// Keeps the guest's current `status.class` in the next, for as long as an edit can be reverted.
 fn remember(
-    cluster: &GuestCluster,
-    decide: impl Fn(&GuestCluster) -> Option<AppliedClass>,
+    cluster: &ResolvedGuest,
+    decide: impl Fn(&ResolvedGuest) -> Option<AppliedClass>,
 ) -> Option<AppliedClass> {
     let next = AppliedClass {
         before_restore: None,
         ..decide(cluster)?
     };
-    let request = cluster.spec.restore.as_ref();
+    let request = cluster.running.restore.as_ref();
     let request = request
         .filter(|request| request.revert_patch.is_some() && cluster.restore_edit() != Edit::None);
     let before_restore = request.and_then(|request| {
@@ -56,31 +58,31 @@ fn remember(
 
 /// Returns a guest that gets its first class during a restore, with the spec that it last ran.
 /// A class that the edit itself names is reverted with it.
-fn unedited(cluster: &GuestCluster) -> Option<GuestCluster> {
-    let (mut earlier, requested) = (cluster.clone(), cluster.requested_spec());
-    earlier.spec = reverted(cluster)?.with_operations_of(requested);
-    earlier.spec.credentials.kubeconfig_generation = requested.credentials.kubeconfig_generation;
-    let class = earlier.spec.class_ref.take();
-    if class != requested.class_ref || !was_in_force(cluster, &earlier.spec) {
+fn unedited(cluster: &ResolvedGuest) -> Option<ResolvedGuest> {
+    let requested = &cluster.requested;
+    let mut spec = reverted(cluster)?.with_operations_of(requested);
+    spec.credentials.kubeconfig_generation = requested.credentials.kubeconfig_generation;
+    let class = spec.class_ref.take();
+    if class != requested.class_ref || !was_in_force(cluster, &spec) {
         return None;
     }
-    earlier.spec.class_ref = class;
-    let status = earlier.status.as_mut()?;
-    (status.edited_spec, status.specs) = (None, None);
-    if let Some(class) = &mut status.class {
-        (class.requested, class.before_restore) = (None, None);
+    spec.class_ref = class;
+    let mut earlier = cluster.assuming(spec);
+    earlier.requested = Arc::clone(&earlier.running);
+    if let Some(class) = &mut earlier.status.as_mut()?.class {
+        class.before_restore = None;
     }
     Some(earlier)
 }
 
-fn has_run(cluster: &GuestCluster, class: &AppliedClass) -> bool {
-    let spec = class.spec_with(&cluster.spec);
+fn has_run(cluster: &ResolvedGuest, class: &AppliedClass) -> bool {
+    let spec = class.spec_with(&cluster.running);
     spec.is_some_and(|spec| was_in_force(cluster, &spec))
 }
 
 /// Keeps the spec from before a restore's patch for as long as the class rejects the revert. After a
 /// take-back, no other saved spec lacks the patch.
-fn keep_held(cluster: &GuestCluster, mut next: AppliedClass) -> AppliedClass {
+fn keep_held(cluster: &ResolvedGuest, mut next: AppliedClass) -> AppliedClass {
     if next.rejection.is_some() && next.before_restore.is_none() && !has_run(cluster, &next) {
         next.before_restore = cluster
             .class()
@@ -91,19 +93,16 @@ fn keep_held(cluster: &GuestCluster, mut next: AppliedClass) -> AppliedClass {
 
 /// Returns the guest with its earlier `status.class`, once an edit no longer waits for its restore.
 /// Whatever the spec says now is then admitted as a change of that.
-fn withdrawn(cluster: &GuestCluster) -> Option<GuestCluster> {
+fn withdrawn(cluster: &ResolvedGuest) -> Option<ResolvedGuest> {
     let (status, class) = (cluster.status.as_ref()?, cluster.class()?);
     let saved = class.before_restore.as_ref()?;
-    let mut requests = cluster.spec.restore.iter();
+    let mut requests = cluster.running.restore.iter();
     let is_requested =
         requests.any(|request| request.id == saved.id && request.revert_patch.is_some());
     if is_requested || Edit::of(saved.id, status.restore.as_ref()) != Edit::Held {
         return None;
     }
     let mut before = cluster.clone();
-    before.status.as_mut()?.class = Some(Box::new(AppliedClass {
-        requested: class.requested.clone(),
-        ..saved.class()?
-    }));
+    before.status.as_mut()?.class = Some(Box::new(saved.class()?));
     Some(before)
 }

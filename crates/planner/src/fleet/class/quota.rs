@@ -2,13 +2,13 @@
 
 use guestcluster_api::class::Quota;
 use guestcluster_api::conditions::Reason;
-use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
+use guestcluster_api::spec::GuestClusterSpec;
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_capacity::Quantity;
 
 use super::{Admission, Checked, tenant_of};
 use crate::model::autoscaling;
-use crate::model::revision::candidate;
+use crate::model::resolved::ResolvedGuest;
 use crate::model::revision::halves::{grown, join};
 use crate::model::window::can_close;
 
@@ -36,7 +36,7 @@ pub(super) fn check(
     after: &GuestClusterSpec,
 ) -> Checked<()> {
     // A pool grows at once, also with machines whose smaller size waits.
-    let (running, status) = (&input.cluster.spec, input.cluster.status.as_ref());
+    let (running, status) = (&input.cluster.running, input.cluster.status.as_ref());
     let can_wait =
         before.is_some() && (can_close(&after.maintenance) || after.version != running.version);
     let most = |spec| {
@@ -93,7 +93,7 @@ pub(super) fn check(
 }
 
 /// While an edit waits or can be reverted, the guest may end up with either spec.
-fn reserved(guest: &GuestCluster, resource: usize) -> Quantity {
+fn reserved(guest: &ResolvedGuest, resource: usize) -> Quantity {
     let both = guest.class().and_then(|class| {
         Some([
             class.before_restore.as_ref()?.class()?.spec()?,
@@ -103,8 +103,8 @@ fn reserved(guest: &GuestCluster, resource: usize) -> Quantity {
     let specs = both
         .iter()
         .flatten()
-        .chain([&guest.spec])
-        .chain(candidate(guest));
+        .chain([&*guest.running])
+        .chain(guest.candidate());
     specs
         .map(|spec| usage(spec, guest.status.as_ref())[resource])
         .max()

@@ -8,31 +8,31 @@ use guestcluster_api::backup::{BackupLocation, Destination, GuestClusterBackup};
 use guestcluster_api::class::{AppliedClass, GuestClusterClassSpec};
 use guestcluster_api::operations::Mode;
 use guestcluster_api::restore::{RestorePhase, RestoreStatus};
-use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
+use guestcluster_api::spec::GuestClusterSpec;
 use guestcluster_api::status::GuestClusterStatus;
 use serde_json::json;
 
 use super::merge;
+use crate::model::resolved::ResolvedGuest;
 
 /// Returns the guest's status with a failed restore, if a new request names a location that is not
 /// allowed. `backups` returns the guest's backups, or `None` until they are listed.
 pub fn refuse_restore(
-    cluster: &GuestCluster,
+    cluster: &ResolvedGuest,
     backups: impl FnOnce() -> Option<Vec<Arc<GuestClusterBackup>>>,
 ) -> Option<GuestClusterStatus> {
-    let (status, request) = (cluster.status.as_ref()?, cluster.spec.restore.as_ref()?);
+    let (status, request) = (cluster.status.as_ref()?, cluster.running.restore.as_ref()?);
     let (class, location) = (cluster.class()?, request.location.as_ref()?);
     let last = status.restore.as_ref();
-    if !request.is_due(last) || Mode::of(cluster) == Mode::Paused || !cluster.has_effective_spec() {
+    if !request.is_due(last) || cluster.mode() == Mode::Paused || !cluster.is_accepted {
         return None;
     }
     let is_named = |destination: &Destination, key: &str| {
         key == location.key_secret && storage(destination) == storage(&location.destination)
     };
-    let policy = status
-        .edited_spec
-        .as_deref()
-        .unwrap_or(&cluster.spec)
+    let policy = cluster
+        .after_restore()
+        .unwrap_or(&cluster.running)
         .backup
         .as_ref();
     if policy.is_some_and(|policy| is_named(&policy.destination, &policy.key_secret))
@@ -58,7 +58,7 @@ pub fn refuse_restore(
     };
     let restore = RestoreStatus {
         request: request.clone(),
-        version: cluster.spec.version.clone(),
+        version: cluster.running.version.clone(),
         phase: RestorePhase::Failed,
         message: Some(message.to_owned()),
         saved_snapshot: last.and_then(|last| last.saved_snapshot.clone()),

@@ -15,7 +15,6 @@ use guestcluster_api::rollout::{
     GuestClusterRollout, GuestClusterRolloutStatus, GuestProgress, GuestState, RolloutPhase,
     qualified_name,
 };
-use guestcluster_api::spec::GuestCluster;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
@@ -23,6 +22,7 @@ use super::status::has_revision;
 use crate::facts::count;
 use crate::fleet::upkeep::image_time;
 use crate::model::condition::new_condition;
+use crate::model::resolved::ResolvedGuest;
 use crate::model::time::after;
 use crate::model::window::Calendar;
 use progress::{Member, members};
@@ -36,9 +36,9 @@ pub struct Input<'a> {
     /// Its class, if that exists.
     pub class: Option<&'a GuestClusterClass>,
     /// The guests of that class, in the order of their updates.
-    pub guests: &'a [&'a GuestCluster],
+    pub guests: &'a [&'a ResolvedGuest],
     /// Returns why the class's current revision would reject a guest.
-    pub rejection: &'a dyn Fn(&GuestCluster) -> Option<String>,
+    pub rejection: &'a dyn Fn(&ResolvedGuest) -> Option<String>,
     /// Versions of the infrastructure.
     pub infra: &'a InfraVersions,
     /// The current time.
@@ -51,7 +51,7 @@ type Outcome = (RolloutPhase, String);
 pub fn releases(
     rollout: &GuestClusterRollout,
     class: &GuestClusterClass,
-    guest: &GuestCluster,
+    guest: &ResolvedGuest,
 ) -> bool {
     !has_revision(guest, &class.spec.revision) && has_turn(rollout, class, guest)
 }
@@ -59,7 +59,7 @@ pub fn releases(
 fn has_turn(
     rollout: &GuestClusterRollout,
     class: &GuestClusterClass,
-    guest: &GuestCluster,
+    guest: &ResolvedGuest,
 ) -> bool {
     let (revision, name) = (&class.spec.revision, qualified_name(guest));
     let is_released = |entry: &GuestProgress| {
@@ -150,10 +150,10 @@ pub fn plan(input: &Input<'_>) -> GuestClusterRolloutStatus {
 
 fn selected<'a>(
     rollout: &'a GuestClusterRollout,
-    guests: &'a [&'a GuestCluster],
-) -> impl Iterator<Item = &'a GuestCluster> {
+    guests: &'a [&'a ResolvedGuest],
+) -> impl Iterator<Item = &'a ResolvedGuest> {
     guests.iter().copied().filter(|guest| {
-        guest.metadata.deletion_timestamp.is_none() && rollout.spec.selector.matches(guest)
+        guest.metadata.deletion_timestamp.is_none() && rollout.spec.selector.matches(*guest)
     })
 }
 
@@ -176,7 +176,7 @@ fn advance(input: &Input<'_>, members: &mut [Member<'_>]) -> Outcome {
             "Set spec.paused to false to resume".to_owned(),
         );
     }
-    let is_outdated = |guest: &&GuestCluster| !has_revision(guest, &spec.revision);
+    let is_outdated = |guest: &&ResolvedGuest| !has_revision(guest, &spec.revision);
     if members.is_empty() && input.guests.iter().any(is_outdated) {
         return blocked("spec.selector matches no outdated guest", members);
     }
@@ -353,7 +353,7 @@ fn failed_and_gone(input: &Input<'_>, previous: &GuestClusterRolloutStatus) -> V
     let spec = &input.rollout.spec;
     let exists = |name: &String| {
         input.guests.iter().any(|guest| {
-            guest.metadata.deletion_timestamp.is_none() && qualified_name(guest) == *name
+            guest.metadata.deletion_timestamp.is_none() && qualified_name(*guest) == *name
         })
     };
     let stays = |entry: &&GuestProgress| {

@@ -5,11 +5,11 @@ use guestcluster_api::class::{
     UNMERGED_FIELDS,
 };
 use guestcluster_api::conditions::{ConditionType, Reason};
-use guestcluster_api::spec::GuestCluster;
 use k8s_openapi::jiff::Timestamp;
 
 use super::fields::{Kind, SPEC};
 use crate::model::condition::new_condition;
+use crate::model::resolved::ResolvedGuest;
 
 /// Checks what the CRD cannot. A bound that applied to nothing could leave a field unbounded.
 pub(super) fn validate(class: &GuestClusterClassSpec) -> Result<(), String> {
@@ -40,7 +40,7 @@ fn check_bound(bound: &AllowedOverride) -> Result<(), &'static str> {
 /// Returns the status of a class with these guests.
 pub fn class_status(
     class: &GuestClusterClass,
-    guests: &[&GuestCluster],
+    guests: &[&ResolvedGuest],
     now: Timestamp,
 ) -> GuestClusterClassStatus {
     let refresh = match class.spec.image_refresh {
@@ -87,7 +87,7 @@ pub fn class_status(
     }
 }
 
-pub(super) fn has_revision(guest: &GuestCluster, revision: &str) -> bool {
+pub(super) fn has_revision(guest: &ResolvedGuest, revision: &str) -> bool {
     guest
         .class()
         .is_some_and(|class| class.revision.as_deref() == Some(revision))

@@ -12,9 +12,10 @@ use super::Checked;
 use crate::facts::preflight::version_skew;
 use crate::model::desired::{Desired, Settings};
 use crate::model::observed::Observed;
+use crate::model::resolved::ResolvedGuest;
 use crate::model::version::minor_release;
 
-pub(super) fn check_update(cluster: &GuestCluster, spec: &GuestClusterSpec) -> Checked<()> {
+pub(super) fn check_update(cluster: &ResolvedGuest, spec: &GuestClusterSpec) -> Checked<()> {
     let before = cluster.class().and_then(AppliedClass::spec);
     let (Some(before), Some(status)) = (before, &cluster.status) else {
         return Ok(());
@@ -41,7 +42,7 @@ pub(super) fn check_update(cluster: &GuestCluster, spec: &GuestClusterSpec) -> C
 
 /// Once accepted, an impossible version would block remediation, or a restore.
 fn check_version(
-    cluster: &GuestCluster,
+    cluster: &ResolvedGuest,
     status: &GuestClusterStatus,
     spec: &GuestClusterSpec,
 ) -> Checked<()> {
@@ -60,11 +61,13 @@ fn check_version(
     }
     // A restore may go back.
     let last_id = last.map_or(0, |restore| restore.request.id);
-    if cluster.spec.restore.iter().any(|next| next.id > last_id) {
+    if cluster.running.restore.iter().any(|next| next.id > last_id) {
         return Ok(());
     }
-    let (desired, _) =
-        Desired::parse_partial(&GuestCluster::new("", spec.clone()), &Settings::default());
+    let (desired, _) = Desired::parse_partial(
+        &GuestCluster::new("", spec.clone()).into(),
+        &Settings::default(),
+    );
     version_skew(&desired, &Observed::default(), status)
         .map_or(Ok(()), |issue| Err((issue.reason, issue.message)))
 }

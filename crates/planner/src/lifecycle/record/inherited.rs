@@ -7,19 +7,17 @@ use guestcluster_api::names;
 use guestcluster_api::operations::Mode;
 use guestcluster_api::status::{
     AddressChange, GuestClusterStatus, MachineStatus, NewerSettings, NodeImageStatus, PoolStatus,
+    Revision,
 };
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use crate::facts::machines::Phase;
 use crate::facts::{Context, newer_settings};
 use crate::lifecycle::storage::outdated_disks;
 use crate::manifests;
 use crate::model::access::has_provider;
+use crate::model::revision::fits_record;
 use crate::model::window::can_close;
-
-/// All annotations of an object may have 256 KiB.
-const MAX_REVISION_BYTES: usize = 128 * 1024;
 
 /// The value of the `guestcluster.dev/record` annotation.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -60,6 +58,18 @@ pub(super) struct Inherited {
     /// `status.revision.spec`, where `spec` can differ from it for long.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) revision: Option<String>,
+    /// `status.revision.storedIn`, in the same cases.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    revision_in: Option<String>,
+    /// Until a recreated guest has a status: the fields whose edits waited in its backup.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) waiting: Vec<String>,
+    /// `status.revision.withdrawn`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    withdrawn: Vec<String>,
+    /// `status.revision.changesSignIn`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    changes_sign_in: bool,
     /// `status.access.provider`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     provider: bool,
@@ -94,6 +104,13 @@ impl Inherited {
             .iter()
             .filter(|pool| pool.drain_timeout_seconds > 0);
         let control_plane = status.control_plane.machines.iter();
+        let revision = status.revision.as_deref().filter(|own| {
+            has_edit
+                || !(own.waiting.is_empty() && own.withdrawn.is_empty())
+                || own.changes_sign_in
+                || can_close(&desired.source.spec.maintenance)
+                || desired.is_being_removed()
+        });
         let mut all = Self {
             serial: self.serial,
             unencrypted: self.unencrypted && !context.initialised,
@@ -111,17 +128,14 @@ impl Inherited {
             newer_settings: newer_settings::to_record(context),
             address_change: status.address_change.clone(),
             spec_digest: status.spec_digest.clone().filter(|_| has_edit),
-            revision: status
-                .revision
-                .as_ref()
-                .filter(|own| {
-                    has_edit
-                        || !own.waiting.is_empty()
-                        || can_close(&desired.source.spec.maintenance)
-                        || desired.is_being_removed()
-                })
+            revision: revision
                 .and_then(|own| own.spec.clone())
-                .filter(|text| json!(text).to_string().len() <= MAX_REVISION_BYTES),
+                .filter(|text| fits_record(text)),
+            revision_in: revision.and_then(|own| own.stored_in.clone()),
+            withdrawn: revision
+                .map(|own| own.withdrawn.clone())
+                .unwrap_or_default(),
+            changes_sign_in: revision.is_some_and(|own| own.changes_sign_in),
             provider: status.access.as_ref().is_some_and(|own| own.provider),
             groups: self.has_only_groups(context),
             ..Self::sizes(status)
@@ -150,6 +164,17 @@ impl Inherited {
         let bindings = access.and_then(|own| own.bindings.as_ref());
         let is_bound = bindings.map_or(self.groups, |bindings| !bindings.is_empty());
         (is_requested || is_bound) && !access.is_some_and(|own| own.provider)
+    }
+
+    pub(super) fn into_revision(self) -> Option<Revision> {
+        (self.revision.is_some() || self.revision_in.is_some()).then(|| Revision {
+            spec: self.revision,
+            stored_in: self.revision_in,
+            waiting: self.waiting,
+            withdrawn: self.withdrawn,
+            changes_sign_in: self.changes_sign_in,
+            ..Revision::default()
+        })
     }
 
     pub(super) fn fill(self, status: &mut GuestClusterStatus) {

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use guestcluster_api::labels;
 use guestcluster_api::requests::Request;
-use guestcluster_api::spec::GuestCluster;
 use kube::ResourceExt;
 
 use super::Desired;
+use crate::model::resolved::ResolvedGuest;
 use crate::model::window::Calendar;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -20,7 +20,7 @@ pub(crate) struct Requests {
 }
 
 impl Requests {
-    pub(super) fn of(cluster: &GuestCluster) -> Self {
+    pub(super) fn of(cluster: &ResolvedGuest) -> Self {
         let annotations = cluster.annotations();
         let by_machine = |request: Request| {
             let entry = |(key, uid): (&String, &String)| {

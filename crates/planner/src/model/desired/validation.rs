@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use crate::model::resolved::ResolvedGuest;
 use guestcluster_api::labels;
 use guestcluster_api::limits::MAX_WORKERS;
 use guestcluster_api::reserved_args::{API_SERVER, CONTROLLER_MANAGER, ETCD, KUBELET, SCHEDULER};
 use guestcluster_api::spec::{
-    ControlPlane, Endpoint, GuestCluster, GuestClusterSpec, Kubelet, Machine, NodeConfig, Profile,
+    ControlPlane, Endpoint, GuestClusterSpec, Kubelet, Machine, NodeConfig, Profile,
 };
 use guestcluster_bootstrap::{is_domain, node_label, validate_arg};
 use guestcluster_capacity::Quantity;
@@ -16,9 +17,9 @@ use guestcluster_pki::Certificate;
 /// Kubernetes' limit on Nodes. Admission allows fewer, but stored specs keep working up to here.
 const MAX_STORED_WORKERS: i64 = 5000;
 
-pub(super) fn check_cluster(cluster: &GuestCluster, errors: &mut Vec<String>) {
-    if cluster.has_effective_spec() {
-        check(&cluster.spec, errors);
+pub(super) fn check_cluster(cluster: &ResolvedGuest, errors: &mut Vec<String>) {
+    if cluster.is_accepted {
+        check(&cluster.running, errors);
     } else {
         errors.push(
             "spec.classRef: the guest has no effective spec until the operator has accepted it"

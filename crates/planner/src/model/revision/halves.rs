@@ -18,7 +18,7 @@ fn pool<'a>(spec: &'a GuestClusterSpec, name: &str) -> Option<&'a WorkerPool> {
 }
 
 /// Joins the live half of the newest spec and the machines' half of a revision.
-pub(crate) fn join(newest: &GuestClusterSpec, revision: &GuestClusterSpec) -> GuestClusterSpec {
+pub fn join(newest: &GuestClusterSpec, revision: &GuestClusterSpec) -> GuestClusterSpec {
     let (mut spec, old) = (newest.clone(), revision.clone());
     (spec.class_ref, spec.version, spec.profile) = (old.class_ref, old.version, old.profile);
     (spec.image, spec.image_repository) = (old.image, old.image_repository);
@@ -53,6 +53,15 @@ pub(crate) fn join(newest: &GuestClusterSpec, revision: &GuestClusterSpec) -> Gu
         *bindings = granted;
     }
     spec
+}
+
+/// Returns the machines' half alone.
+pub fn machines(spec: &GuestClusterSpec) -> GuestClusterSpec {
+    let mut half = join(&GuestClusterSpec::default(), spec);
+    for pool in &mut half.workers {
+        (pool.drain_timeout_seconds, pool.rollout) = Default::default();
+    }
+    half
 }
 
 /// Lets the running pools grow to their newest sizes. The result is never stored.

@@ -3,6 +3,9 @@
 use guestcluster_api::spec::GuestClusterSpec;
 use serde_json::{Value, json};
 
+use crate::model::digest;
+use crate::model::resolved::ResolvedGuest;
+
 /// Gives a spec the fields of another that a `revertPatch` names, or all if those are unknown. No
 /// admission has seen the patch's own values.
 pub(super) fn take_patched(
@@ -38,4 +41,28 @@ pub(super) fn take_patched(
     };
     spec.credentials.kubeconfig_generation = into.credentials.kubeconfig_generation;
     spec
+}
+
+/// Applies `revertPatch`. Trust the result only if it [`was_in_force`].
+pub(crate) fn reverted(cluster: &ResolvedGuest) -> Option<GuestClusterSpec> {
+    let patch = cluster.requested.restore.as_ref()?.revert_patch.as_ref()?;
+    let mut object = json!({ "spec": *cluster.requested });
+    json_patch::merge(&mut object, &serde_json::from_str(patch).ok()?);
+    serde_json::from_value(object.get_mut("spec")?.take()).ok()
+}
+
+/// Returns whether this is the last spec that the guest ran without the edit of a restore.
+pub(crate) fn was_in_force(cluster: &ResolvedGuest, spec: &GuestClusterSpec) -> bool {
+    let known = cluster
+        .status
+        .as_ref()
+        .and_then(|status| status.spec_digest.as_ref());
+    known.is_some_and(|known| *known == digest(spec))
+}
+
+/// Returns `status.specDigest`. It omits what takes effect whichever spec is in force.
+pub(crate) fn digest(spec: &GuestClusterSpec) -> String {
+    let mut spec = spec.clone().without_operations();
+    spec.credentials.kubeconfig_generation = 0;
+    digest::digest(&serde_json::to_string(&spec).unwrap_or_default(), 32)
 }

@@ -30,7 +30,7 @@ fn run(site: &mut Site, mut snapshots: Option<&mut Snapshots>) -> Value {
         .into();
     for _ in 0..5 {
         let input = Input {
-            cluster: Some(&site.guest),
+            cluster: Some(&site.guest.clone().into()),
             backups: &[&site.backups[0]],
             pods: &[],
             image: None,

@@ -41,7 +41,7 @@ fn started(
     let mut plan = plan(
         &Settings::default(),
         &Infra::default(),
-        &guests.each_ref(),
+        &guests.clone().map(Into::into).each_ref(),
         &images,
         now,
     );

@@ -81,7 +81,11 @@ fn request_names_only_its_own_machine() {
         (Request::Replace, "db-1 db-1-data-x"),
         (Request::Restart, ""),
     ] {
-        let value = request.value(world.cluster().unwrap(), "prod-db-1");
+        let value = world
+            .in_force()
+            .unwrap()
+            .request_value(request, "prod-db-1")
+            .cloned();
         let key = format!("{}prod-db-1", request.prefix());
         let annotate = |guest: &mut Value| guest["metadata"]["annotations"][key] = json!(value);
         assert_eq!(lost(&world, annotate), expected);

@@ -26,7 +26,8 @@ fn block(world: &mut World, is_blocked: bool) {
 }
 
 fn alerts(world: &World) -> bool {
-    concerns(world.cluster().unwrap(), None, world.now()).contains(&Concern::DrainBlocked)
+    concerns(&world.cluster().unwrap().clone().into(), None, world.now())
+        .contains(&Concern::DrainBlocked)
 }
 
 fn restart(world: &mut World) {
@@ -61,7 +62,7 @@ fn drain_that_would_strand_pods_waits_and_alerts(
     assert!(!world.run_until(60, |_, plan| plan.actions.iter().any(drains)));
     assert_eq!(*world.pods_mut(ONLY), pods);
     assert!(world.is_ready() && alerts(&world));
-    assert!(draining(world.cluster().unwrap()).eq([ONLY]));
+    assert!(draining(&world.cluster().unwrap().clone().into()).eq([ONLY]));
     let mut conditions = world.status().conditions.into_iter();
     let progress = conditions.find(|c| c.type_ == ConditionType::Reconciling.as_str());
     assert!(progress.unwrap().message.contains(BUDGET));
@@ -69,7 +70,10 @@ fn drain_that_would_strand_pods_waits_and_alerts(
     block(&mut world, false);
     assert!(stopped(&mut world, &before).contains(&ONLY.to_owned()));
     assert!(!alerts(&world));
-    assert_eq!(draining(world.cluster().unwrap()).count(), 0);
+    assert_eq!(
+        draining(&world.cluster().unwrap().clone().into()).count(),
+        0
+    );
 }
 
 #[test]

@@ -28,7 +28,8 @@ fn recreated(was_hardened: bool, step: Option<RotationStep>) -> World {
 
     let mut world = old.rebuilt_from_backup().unwrap();
     world.delete_secret("g-encryption");
-    world.secret_mut("g-ca").unwrap().record = Some(record::for_recreation(old.cluster().unwrap()));
+    world.secret_mut("g-ca").unwrap().record =
+        Some(record::for_recreation(&old.in_force().unwrap(), false));
     world.edit(|guest| guest.spec.security = effective(true).spec.security);
     world.orphan_and_take_back();
     world.request_restore(None);

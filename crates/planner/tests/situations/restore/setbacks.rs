@@ -107,7 +107,7 @@ fn take_back_continues_a_restore(
 
 #[test]
 fn history_passes_only_with_data() {
-    let history = |world: &World| backup::history_uid(world.cluster().unwrap());
+    let history = |world: &World| backup::history_uid(&world.cluster().unwrap().clone().into());
     let mut world = backed_up();
     let original = history(&world);
     world.orphan_and_take_back();

@@ -2,6 +2,8 @@
 
 use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::spec::{GuestClusterSpec, RotationStep};
+use guestcluster_planner::lifecycle::record;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_simulator::pairs::settle;
 use guestcluster_simulator::world::Step::CloseWindow;
 use guestcluster_simulator::world::{Fault, ReconcileFault, Step, World};
@@ -103,7 +105,7 @@ fn drain_timeout_does_not_wait() {
         spec.workers[0].machine.cpu = 2;
         spec.workers[0].drain_timeout_seconds = 60;
     });
-    let running = world.in_force().unwrap().spec.workers[0].clone();
+    let running = world.in_force().unwrap().running.workers[0].clone();
     assert_eq!(
         (running.machine.cpu, running.drain_timeout_seconds),
         (4, 60)
@@ -211,4 +213,135 @@ fn old_pool_outlasts_the_removal_of_its_successor() {
     assert_eq!(world.running(), before);
     play(&mut world, &[CloseWindow(false)]);
     assert_eq!(world.running(), ["prod-cp-1"]);
+}
+
+fn credentials(world: &World) -> (String, String) {
+    let mut all = world.status().conditions.into_iter();
+    let own = all.find(|own| own.type_ == "CredentialsUpToDate").unwrap();
+    (own.status, own.message)
+}
+
+/// Opens the window for as long as the promotion takes.
+fn promote(world: &mut World) {
+    world.step(CloseWindow(false));
+    world.reconcile(ReconcileFault::None);
+    world.step(CloseWindow(true));
+}
+
+#[rstest]
+fn removed_key_is_named_until_its_last_machine_is_gone(
+    #[values(None, Some(Step::Orphan), Some(Step::LoseStatus))] step: Option<Step>,
+) {
+    let mut world = frozen();
+    edit(&mut world, |spec| spec.node.ssh_authorized_keys.clear());
+    promote(&mut world);
+    settle(&mut world);
+    play(&mut world, step.as_slice());
+    assert_eq!(world.status().revision.unwrap().waiting, [""; 0]);
+    assert!(!world.is_up_to_date());
+    let (status, message) = credentials(&world);
+    assert_eq!(status, "False");
+    assert_has(&message, "former@example.com");
+    play(&mut world, &[CloseWindow(false)]);
+    assert_eq!(credentials(&world).0, "True");
+}
+
+#[test]
+fn new_group_is_bound_only_once_no_api_server_has_the_old_claim() {
+    let mut world = frozen();
+    let spec = json!({ "controlPlane": { "oidc": { "groupsClaim": "roles" } }, "security": bindings(&["ops", "admin"]) });
+    patch(&mut world, &spec);
+    promote(&mut world);
+    for _ in 0..500 {
+        let has_old_server = world.observe().vms.contains_key("prod-cp-1");
+        assert!(!(has_old_server && groups(&world).contains(&"admin".to_owned())));
+        world.reconcile(ReconcileFault::None);
+        world.advance(1);
+    }
+    assert!(
+        !world.observe().vms.contains_key("prod-cp-1"),
+        "the closed window held the control plane"
+    );
+    assert_eq!(groups(&world), ["admin", "ops"]);
+}
+
+#[test]
+fn history_keeps_the_last_ten_edits_of_the_machines() {
+    let mut world = frozen().with_history();
+    settle(&mut world);
+    edit(&mut world, |spec| {
+        spec.workers[0].drain_timeout_seconds = 60
+    });
+    edit(&mut world, |spec| spec.workers[0].machine.cpu = 2);
+    assert_eq!(
+        world.history().len(),
+        1,
+        "a live or waiting edit is no revision"
+    );
+    play(&mut world, &[CloseWindow(false)]);
+    for value in 0..12 {
+        edit(&mut world, |spec| {
+            spec.workers[0].labels = [("a".to_owned(), value.to_string())].into()
+        });
+    }
+    let history = world.history();
+    assert!(history.iter().map(|(number, _)| *number).eq(5..=14));
+    let newest = &history[9].1.spec;
+    assert_eq!(
+        (
+            newest.workers[0].machine.cpu,
+            &*newest.workers[0].labels["a"]
+        ),
+        (2, "11")
+    );
+    assert_eq!(newest.security.group_bindings, []);
+}
+
+#[rstest]
+fn edit_waits_at_any_size(
+    #[values(200_000, 500_000)] bytes: usize,
+    #[values(None, Some(Step::Orphan), Some(Step::LoseStatus))] step: Option<Step>,
+) {
+    let mut world = frozen().with_history();
+    let file = json!({ "path": "/etc/large", "content": "x".repeat(bytes) });
+    let idle = json!({ "name": "idle", "replicas": 0, "node": { "files": [file] } });
+    edit(&mut world, |spec| {
+        spec.workers.push(from_value(idle).unwrap())
+    });
+    edit(&mut world, |spec| spec.workers[0].machine.cpu = 2);
+    play(&mut world, step.as_slice());
+    let cpu = |world: &World| world.in_force().unwrap().running.workers[0].machine.cpu;
+    let revision = world.status().revision.unwrap();
+    assert_eq!((cpu(&world), revision.lost), (4, false));
+    assert_eq!(revision.waiting, ["workers[general].machine"]);
+    let saved = ResolvedGuest::new(world.in_force().unwrap().to_backup());
+    assert_eq!(saved.waiting(), revision.waiting);
+    play(&mut world, &[CloseWindow(false)]);
+    assert!(cpu(&world) == 2 && world.is_up_to_date());
+}
+
+#[rstest]
+#[case::key(json!({ "node": null }), "node")]
+#[case::upgrade(json!({ "version": "v1.36.4" }), "version")]
+fn recreation_brings_back_the_revision_and_the_waiting_edit(
+    #[case] change: Value,
+    #[case] field: &str,
+) {
+    let mut old = frozen();
+    let before = old.in_force().unwrap().running;
+    patch(&mut old, &change);
+    play(&mut old, &[Step::Backup]);
+    let mut world = old.recreated().unwrap();
+    world.secret_mut("prod-ca").unwrap().record =
+        Some(record::for_recreation(&old.in_force().unwrap(), true));
+    settle(&mut world);
+    let guest = world.in_force().unwrap();
+    assert!(world.is_ready(), "{:?}", world.status().conditions);
+    assert_eq!(
+        (&guest.running.node, &guest.running.version),
+        (&before.node, &before.version)
+    );
+    assert_eq!(guest.waiting(), [field]);
+    play(&mut world, &[CloseWindow(false)]);
+    assert!(world.is_up_to_date() && world.in_force().unwrap().waiting().is_empty());
 }

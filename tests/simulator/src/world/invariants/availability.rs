@@ -8,13 +8,14 @@ use std::collections::BTreeMap;
 use guestcluster_api::host_maintenance::CapacityPolicy;
 use guestcluster_api::labels;
 use guestcluster_api::labels::Role;
-use guestcluster_api::operations::{Activity, Signals};
+use guestcluster_api::operations::Activity;
 use guestcluster_api::spec::{GuestCluster, WorkerPool};
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_planner::facts::machines::recorded;
 use guestcluster_planner::model::action::{Action, Kind, UserData};
 use guestcluster_planner::model::desired::{Desired, Pool};
 use guestcluster_planner::model::observed::Vmi;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::super::World;
@@ -101,11 +102,11 @@ impl World {
     }
 
     /// Edits take effect in a reconcile of `in_force` that could remove a machine.
-    pub(in crate::world) fn note_reconciled(&mut self, in_force: &GuestCluster, is_valid: bool) {
-        let mut signals = Signals::of(in_force);
+    pub(in crate::world) fn note_reconciled(&mut self, in_force: &ResolvedGuest, is_valid: bool) {
+        let mut signals = in_force.signals();
         signals.invalid = !is_valid;
         if signals.mode().runs(Activity::ScaleDown) {
-            let in_force = sizes(&in_force.spec.workers);
+            let in_force = sizes(&in_force.running.workers);
             self.invariants.workers.note_in_force(&in_force);
         }
     }

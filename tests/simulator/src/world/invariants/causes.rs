@@ -8,10 +8,11 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use guestcluster_api::labels::Role;
 use guestcluster_api::names;
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
+use guestcluster_api::spec::GuestClusterSpec;
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_planner::facts::machines::recorded;
 use guestcluster_planner::model::action::{Action, Kind};
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use serde_json::json;
 
 use super::super::guest::Stage;
@@ -70,12 +71,12 @@ impl World {
             && let Some(cluster) = self.in_force()
         {
             let machines = self.objects.vms.keys();
-            let cut_off = machines.filter(|name| self.uses_old_host(&cluster.spec, name));
+            let cut_off = machines.filter(|name| self.uses_old_host(&cluster.running, name));
             self.invariants.causes.cut_off = cut_off.cloned().collect();
         }
         let name = match action {
             Action::WriteUserData(data) => {
-                let made = self.in_force().map(|c| inputs(&c.spec, &data.pool));
+                let made = self.in_force().map(|c| inputs(&c.running, &data.pool));
                 let made = made.map(|inputs| (data.machine.clone(), inputs));
                 return self.invariants.causes.inputs.extend(made);
             }
@@ -108,7 +109,7 @@ impl World {
         Some(match reason {
             _ if cluster.metadata.deletion_timestamp.is_some() => true,
             "Restore" => !self.is_in_backup(name) || self.invariants.causes.cut_off.contains(name),
-            "Surplus" => self.exceeds_size(&cluster.spec, pool),
+            "Surplus" => self.exceeds_size(&cluster.running, pool),
             "Outdated" => self.is_outdated(&cluster, pool, name)?,
             "Displaced" => vm.meta.adopted,
             "Unhealthy" => {
@@ -140,8 +141,8 @@ impl World {
         both.any(|(host, server)| !server.starts_with(&format!("{host}:")))
     }
 
-    fn is_outdated(&self, cluster: &GuestCluster, pool: &str, name: &str) -> Option<bool> {
-        let (spec, secrets) = (&cluster.spec, &self.objects.secrets);
+    fn is_outdated(&self, cluster: &ResolvedGuest, pool: &str, name: &str) -> Option<bool> {
+        let (spec, secrets) = (&cluster.running, &self.objects.secrets);
         let own = secrets.get(&names::user_data_secret(name))?;
         let current = secrets.get(&names::secrets::etcd(self.cluster_name()))?;
         let disk = self.objects.disks.get(&names::root_disk(name))?;

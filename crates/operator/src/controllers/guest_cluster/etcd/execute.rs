@@ -57,7 +57,7 @@ pub(crate) async fn collect(
             text: error.explain(),
             about: None,
         };
-        events.publish(&**scope.cluster, event).await;
+        events.publish(scope.cluster, event).await;
     }
     let history = &mut tasks.history;
     history

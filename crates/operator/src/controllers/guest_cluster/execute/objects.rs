@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use guestcluster_api::autoscaler::{Machine, MachineSet};
 use guestcluster_api::labels;
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_external_apis::cdi::DataVolume;
 use guestcluster_external_apis::core::SlimService;
 use guestcluster_external_apis::gateway::TlsRoute;
@@ -13,6 +12,7 @@ use guestcluster_external_apis::kubevirt::{
 };
 use guestcluster_external_apis::snapshot::VolumeSnapshot;
 use guestcluster_planner::model::action::{Kind, Object, VersionedRef};
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::apply::{self, Created, Deleted, Target};
 use guestcluster_runtime::clock::monotonic;
 use guestcluster_runtime::error::Error as CallError;
@@ -207,7 +207,7 @@ impl Objects<'_> {
     }
 
     pub async fn add_finalizer(self) -> Result<(), Error> {
-        let (api, cluster) = (self.api::<GuestCluster>(), self.run.scope.cluster);
+        let (api, cluster) = (self.api::<ResolvedGuest>(), self.run.scope.cluster);
         if let Some(written) = self
             .infra
             .writer
@@ -220,7 +220,7 @@ impl Objects<'_> {
     }
 
     pub async fn remove_finalizer(self) -> Result<(), Error> {
-        let (api, cluster) = (self.api::<GuestCluster>(), self.run.scope.cluster);
+        let (api, cluster) = (self.api::<ResolvedGuest>(), self.run.scope.cluster);
         let removed = self
             .infra
             .writer

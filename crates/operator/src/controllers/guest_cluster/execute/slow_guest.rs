@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use guestcluster_planner::model::action::{Action, Kind};
-use guestcluster_planner::model::desired::{Desired, InForce};
+use guestcluster_planner::model::desired::Desired;
 use guestcluster_planner::model::observed::Observed;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_planner::plan::plan_for_invalid_spec;
 use guestcluster_runtime::clock::now;
 use guestcluster_runtime::store::NamespacedName;
@@ -22,7 +23,7 @@ impl Controller {
     pub(in crate::controllers::guest_cluster) async fn update_addresses_early(
         &self,
         key: &NamespacedName,
-        cluster: &InForce,
+        cluster: &ResolvedGuest,
         state: &ClusterState,
     ) -> bool {
         if state.probes.duration < SLOW_PROBE || cluster.metadata.deletion_timestamp.is_some() {

@@ -13,8 +13,9 @@ use std::sync::{Arc, Mutex};
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_planner::model::action::{Kind, Object, Plan, VersionedRef};
-use guestcluster_planner::model::desired::{Desired, InForce, Settings};
+use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::observed::Observed;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_planner::model::volumes::attachments::Mismatch;
 use guestcluster_runtime::apply::Writer;
 use guestcluster_runtime::events::Events;
@@ -150,8 +151,8 @@ async fn execute(
     context: &Controller,
     actions: Vec<Action>,
 ) -> (Vec<&'static str>, ClusterState, Result<bool, Error>) {
-    let (cluster, key) = (InForce::new(cluster()), NamespacedName::new("n", "a"));
-    let desired = Desired::parse(&cluster, &Settings::default()).unwrap();
+    let (cluster, key) = (ResolvedGuest::new(cluster()), NamespacedName::new("n", "a"));
+    let desired = Desired::of(&cluster, &Settings::default()).unwrap();
     let scope = Scope {
         key: &key,
         cluster: &cluster,
@@ -400,6 +401,6 @@ async fn running_guest_with_invalid_spec_is_requeued() {
     );
     let mut state = ClusterState::default();
     let requeue =
-        Box::pin(context.plan_and_execute(&key, &InForce::new(cluster), &mut state)).await;
+        Box::pin(context.plan_and_execute(&key, &ResolvedGuest::new(cluster), &mut state)).await;
     assert!(matches!(requeue, Ok(Requeue::After(_))), "{requeue:?}");
 }

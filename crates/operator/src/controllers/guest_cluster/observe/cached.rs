@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use guestcluster_api::labels;
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_external_apis::core::{ClaimRef, SlimVolume};
 use guestcluster_planner::manifests;
-use guestcluster_planner::model::desired::{Desired, InForce, Settings};
+use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::observed::{Disk, Meta, Observed, Volume};
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::store::NamespacedName;
 use kube::ResourceExt;
 
@@ -22,13 +22,13 @@ use crate::controllers::guest_cluster::{autoscaler, gateway, volumes};
 /// Adds the infrastructure to [`from_stores`].
 pub(crate) fn without_probes(
     stores: &Stores,
-    cluster: &GuestCluster,
+    cluster: &ResolvedGuest,
     desired: &Desired,
 ) -> Observed {
     let key = &NamespacedName::of(cluster);
     let scope = Scope {
         key,
-        cluster: &InForce::assume(cluster.clone()),
+        cluster,
         desired,
     };
     let snapshots = crate::cache::host_snapshots::HostSnapshots::default();
@@ -50,6 +50,7 @@ pub(crate) fn from_stores(stores: &Stores, scope: &Scope<'_>) -> Observed {
     Observed {
         claims: convert::by_name(&of_cluster(&stores.claims, key, uid), convert::meta),
         retained: retained(stores, key),
+        revisions: stores.revisions_of(key, uid),
         csi: volumes::observe::csi(stores, scope),
         autoscaler: autoscaler::observe(stores, scope),
         route: gateway::route(stores, scope),
@@ -162,7 +163,7 @@ fn image_shared(stores: &Stores, scope: &Scope<'_>) -> bool {
     neighbours.iter().any(|other| {
         other.metadata.uid != scope.cluster.metadata.uid
             && other.metadata.deletion_timestamp.is_none()
-            && Desired::parse(other, &Settings::default())
+            && Desired::of(other, &Settings::default())
                 .is_ok_and(|other| !manifests::golden_names(&other).is_disjoint(&golden))
     })
 }
@@ -179,7 +180,7 @@ fn stale_images(stores: &Stores, scope: &Scope<'_>) -> BTreeMap<String, Meta> {
     }
     let mut stale = convert::by_name(&images, convert::meta);
     for cluster in stores.clusters.in_namespace(namespace) {
-        match Desired::parse(&cluster, &Settings::default()) {
+        match Desired::of(&cluster, &Settings::default()) {
             Ok(desired) => {
                 let used = manifests::golden_names(&desired);
                 stale.retain(|name, _| !used.contains(name));

@@ -1,7 +1,7 @@
 //! Finds the baked node images of a guest.
 
-use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::model::baking::{BakeSettings, NodeImages};
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use kube::ResourceExt;
 
 use crate::cache::node_images::image;
@@ -14,7 +14,7 @@ pub(super) fn for_guest(
     stores: &Stores,
     site: &BakeSettings,
     bakes: &Bakes,
-    cluster: &GuestCluster,
+    cluster: &ResolvedGuest,
 ) -> NodeImages {
     let mut seen = NodeImages::default();
     if !concerns(cluster) {

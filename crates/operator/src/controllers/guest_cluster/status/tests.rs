@@ -1,3 +1,4 @@
+use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::model::observed::Probe;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
@@ -62,7 +63,7 @@ fn writes_only_urgent_changes_immediately(
 ) {
     let age = Some(Duration::from_secs(1));
     assert_eq!(
-        decide(&cluster_with(status("False", 0)), &after, age).unwrap(),
+        decide(&cluster_with(status("False", 0)).into(), &after, age).unwrap(),
         decision
     );
 }
@@ -91,7 +92,7 @@ fn writes_completion_immediately(
     });
     let age = Some(Duration::from_secs(1));
     assert_eq!(
-        decide(&cluster_with(before), &after, age).unwrap(),
+        decide(&cluster_with(before).into(), &after, age).unwrap(),
         decision
     );
 }
@@ -112,7 +113,7 @@ fn writes_a_fault_that_follows_another_immediately(
     });
     let age = Some(Duration::from_secs(1));
     assert_eq!(
-        decide(&cluster_with(before), &after, age).unwrap(),
+        decide(&cluster_with(before).into(), &after, age).unwrap(),
         decision
     );
 }
@@ -136,7 +137,7 @@ fn skips_writes_while_paused(
     #[case] decision: Decision,
 ) {
     assert_eq!(
-        decide(&cluster_with(before), &after, None).unwrap(),
+        decide(&cluster_with(before).into(), &after, None).unwrap(),
         decision
     );
 }
@@ -156,7 +157,7 @@ fn paused_status_follows_conditions(
         paused
     });
     assert_eq!(
-        decide(&cluster_with(before), &after, None).unwrap(),
+        decide(&cluster_with(before).into(), &after, None).unwrap(),
         decision
     );
 }
@@ -167,7 +168,7 @@ fn writes_while_paused_for_adoption() {
     cluster
         .labels_mut()
         .insert(labels::ADOPTED.to_owned(), "true".to_owned());
-    let decision = decide(&cluster, &paused(2, 0), None).unwrap();
+    let decision = decide(&cluster.clone().into(), &paused(2, 0), None).unwrap();
     assert_eq!(decision, Decision::Write);
 }
 
@@ -177,7 +178,7 @@ fn writes_while_paused_for_adoption() {
 fn writes_postponed_changes(#[case] age: Option<Duration>) {
     let after = with(|s| s.control_plane.ready = 1);
     assert_eq!(
-        decide(&cluster_with(status("False", 0)), &after, age).unwrap(),
+        decide(&cluster_with(status("False", 0)).into(), &after, age).unwrap(),
         Decision::Write
     );
 }
@@ -206,10 +207,10 @@ fn keeps_ready_status_until_third_failed_probe_after_a_restart(
     #[case] expected: [bool; 3],
 ) {
     let (cluster, mut probes) = (cluster_with(status(ready, 0)), Probes::default());
-    assert!(!awaits_probes(&cluster, &probes));
+    assert!(!awaits_probes(&cluster.clone().into(), &probes));
     for is_kept in expected {
         probes.etcd.record(Probe::Unreachable("timeout".to_owned()));
-        assert_eq!(awaits_probes(&cluster, &probes), is_kept);
+        assert_eq!(awaits_probes(&cluster.clone().into(), &probes), is_kept);
     }
 }
 
@@ -217,7 +218,7 @@ fn keeps_ready_status_until_third_failed_probe_after_a_restart(
 fn writes_first_status_immediately() {
     let age = Some(Duration::ZERO);
     assert_eq!(
-        decide(&cluster(), &status("Unknown", 0), age).unwrap(),
+        decide(&cluster().into(), &status("Unknown", 0), age).unwrap(),
         Decision::Write
     );
 }

@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::conditions::{ConditionType, Reason};
-use guestcluster_api::operations::{Activity, Power, Signals};
+use guestcluster_api::operations::{Activity, Power};
 use guestcluster_api::rollout::{
     GuestClusterRolloutStatus, GuestProgress, GuestState, qualified_name,
 };
-use guestcluster_api::spec::GuestCluster;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::{Input, refresh, selected};
 use crate::fleet::class::status::has_revision;
 use crate::fleet::upkeep::{awaits_window, image_time};
+use crate::model::resolved::ResolvedGuest;
 use crate::model::time::after;
 use crate::model::window::Calendar;
 
@@ -22,7 +22,7 @@ const MAX_MESSAGE: usize = 300;
 
 /// A selected guest and its entry in the rollout's status.
 pub(super) struct Member<'a> {
-    pub guest: &'a GuestCluster,
+    pub guest: &'a ResolvedGuest,
     pub entry: GuestProgress,
     /// Only its own maintenance window or freeze holds it up.
     pub awaits_window: bool,
@@ -175,9 +175,9 @@ impl Member<'_> {
     fn blocker(&self, input: &Input<'_>) -> Option<String> {
         let must_be_healthy =
             !input.rollout.spec.include_unhealthy && self.entry.state != GuestState::Retrying;
-        let blocker = if let Some(cause) = Signals::of(self.guest).hold(Activity::FleetRollout) {
+        let blocker = if let Some(cause) = self.guest.signals().hold(Activity::FleetRollout) {
             cause.to_owned()
-        } else if Signals::of(self.guest).has_held_edit {
+        } else if self.guest.signals().has_held_edit {
             "its spec has the edit of a restore that did not complete".to_owned()
         } else {
             self.health_problem()
@@ -193,7 +193,7 @@ impl Member<'_> {
 
     /// Includes a resume, during which the guest is not Ready.
     fn is_dormant(&self) -> bool {
-        Signals::of(self.guest).power != Power::On
+        self.guest.signals().power != Power::On
     }
 
     fn condition(&self, type_: ConditionType) -> Option<&Condition> {

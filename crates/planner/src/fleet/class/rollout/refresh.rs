@@ -6,19 +6,19 @@ use guestcluster_api::class::{AppliedClass, GuestClusterClass};
 use guestcluster_api::rollout::{
     GuestClusterRollout, GuestClusterRolloutStatus, GuestState, RolloutPhase,
 };
-use guestcluster_api::spec::GuestCluster;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
 use super::{has_turn, selected};
 use crate::fleet::upkeep::{image_time, max_image_age};
+use crate::model::resolved::ResolvedGuest;
 
 /// Returns whether the guest runs an image from before the cutoff, and has not been told to leave it.
-pub(super) fn is_behind(guest: &GuestCluster, cutoff: Option<Timestamp>) -> bool {
+pub(super) fn is_behind(guest: &ResolvedGuest, cutoff: Option<Timestamp>) -> bool {
     image_time(guest).is_some_and(|time| Some(time).max(received(guest)) < cutoff)
 }
 
-fn received(guest: &GuestCluster) -> Option<Timestamp> {
+fn received(guest: &ResolvedGuest) -> Option<Timestamp> {
     Some(guest.class()?.images_after.as_ref()?.0)
 }
 
@@ -44,7 +44,7 @@ fn still_wanted(class: &GuestClusterClass, cutoff: Option<Timestamp>) -> Option<
 pub(super) fn cutoff(
     rollout: &GuestClusterRollout,
     class: &GuestClusterClass,
-    guests: &[&GuestCluster],
+    guests: &[&ResolvedGuest],
     now: Timestamp,
 ) -> Option<Timestamp> {
     let after = class.spec.image_refresh.as_ref()?.after.as_ref();
@@ -81,7 +81,7 @@ fn is_at_rest(status: &GuestClusterRolloutStatus) -> bool {
 pub fn is_refresh_due(
     rollout: &GuestClusterRollout,
     class: &GuestClusterClass,
-    guests: &[&GuestCluster],
+    guests: &[&ResolvedGuest],
     now: Timestamp,
 ) -> bool {
     let cutoff = cutoff(rollout, class, guests, now);
@@ -92,7 +92,7 @@ pub fn is_refresh_due(
 /// Adds to the guest's `next` `status.class` the image refresh that has reached it.
 pub(crate) fn with_refresh<'a>(
     mut next: AppliedClass,
-    guest: &GuestCluster,
+    guest: &ResolvedGuest,
     class: Option<&GuestClusterClass>,
     rollouts: impl Iterator<Item = &'a GuestClusterRollout>,
     now: Timestamp,
@@ -107,7 +107,7 @@ pub(crate) fn with_refresh<'a>(
         });
         next.images_after = still_wanted(class, offered.chain(received(guest)).max()).map(Time);
     }
-    let own = guest.requested_spec().rollout_after.as_ref();
+    let own = guest.requested.rollout_after.as_ref();
     let future = own.filter(|own| own.0 > now && next.images_after.is_some());
     next.future_rollout_after = future.and_then(|own| whole(own.0)).map(Time);
     next

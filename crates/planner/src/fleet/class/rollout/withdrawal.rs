@@ -2,7 +2,7 @@
 
 use guestcluster_api::class::{AppliedClass, GuestClusterClass};
 use guestcluster_api::rollout::{GuestClusterRollout, RolloutPhase};
-use guestcluster_api::spec::{GuestCluster, GuestClusterSpec, IsolationRule};
+use guestcluster_api::spec::{GuestClusterSpec, IsolationRule};
 use k8s_openapi::jiff::Timestamp;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::refresh::with_refresh;
 use crate::model::access::{has_provider, is_provider_flag, sets_provider};
+use crate::model::resolved::ResolvedGuest;
 
 /// Ends the revision's name, so that rolling the same one out again returns the access.
 const SUFFIX: &str = "+withdrawn";
@@ -20,7 +21,7 @@ const RULES: &str = "/network/isolation/allowFrom";
 /// Adds to the guest's `next` `status.class` what rollouts give it apart from a revision.
 pub fn with_rollouts<'a>(
     next: AppliedClass,
-    guest: &GuestCluster,
+    guest: &ResolvedGuest,
     class: Option<&GuestClusterClass>,
     mut rollouts: impl Iterator<Item = &'a GuestClusterRollout> + Clone,
     now: Timestamp,
@@ -28,7 +29,7 @@ pub fn with_rollouts<'a>(
     let next = with_refresh(next, guest, class, rollouts.clone(), now);
     let class = class.filter(|class| {
         next.revision.as_ref() != Some(&class.spec.revision)
-            && !guest.spec.paused
+            && !guest.running.paused
             && rollouts.any(|GuestClusterRollout { spec, status, .. }| {
                 next.name.as_ref() == Some(&spec.class_name)
                     && spec.revision == class.spec.revision
@@ -38,7 +39,7 @@ pub fn with_rollouts<'a>(
             })
     });
     class
-        .and_then(|class| withdraw(&next, guest.requested_spec(), &json!(class.spec.template)))
+        .and_then(|class| withdraw(&next, &*guest.requested, &json!(class.spec.template)))
         .unwrap_or(next)
 }
 

@@ -22,8 +22,11 @@ async fn keeps_attachment_if_the_live_vmi_has_the_volume() {
     (attachment.node, attachment.volume) = ("a-cp-1".to_owned(), "a-pv-1".to_owned());
     let mut observed = Observed::default();
     observed.vmis.entry(attachment.node.clone()).or_default();
-    let (cluster, key) = (&InForce::new(cluster()), &NamespacedName::new("n", "a"));
-    let desired = &Desired::parse(cluster, &Settings::default()).unwrap();
+    let (cluster, key) = (
+        &ResolvedGuest::new(cluster()),
+        &NamespacedName::new("n", "a"),
+    );
+    let desired = &Desired::of(cluster, &Settings::default()).unwrap();
     let run = Reconcile {
         scope: &Scope {
             key,

@@ -28,7 +28,7 @@ async fn attempt(guest: &Guest, action: Action) -> Option<String> {
     );
     let (mut cluster, key) = (cluster(), &NamespacedName::new("n", "a"));
     cluster.spec.control_plane.endpoint.port = guest.port.into();
-    let cluster = &InForce::new(cluster);
+    let cluster = &ResolvedGuest::new(cluster);
     let mut observed = Observed::default();
     let cluster_ip = Some("127.0.0.1".to_owned());
     observed.services.insert(
@@ -45,7 +45,7 @@ async fn attempt(guest: &Guest, action: Action) -> Option<String> {
         scope: &Scope {
             key,
             cluster,
-            desired: &Desired::parse(cluster, &Settings::default()).unwrap(),
+            desired: &Desired::of(cluster, &Settings::default()).unwrap(),
         },
         observed: &observed,
         plan: &Plan {

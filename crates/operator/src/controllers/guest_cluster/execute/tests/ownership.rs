@@ -33,7 +33,7 @@ async fn detects_orphaning_past_the_cache(#[case] live: Value, #[case] expected:
     desired.identity.deleting = true;
     let scope = Scope {
         key: &NamespacedName::new("n", "a"),
-        cluster: &InForce::new(cluster()),
+        cluster: &ResolvedGuest::new(cluster()),
         desired: &desired,
     };
     let mut cached = Observed::default();

@@ -109,11 +109,11 @@ impl Site {
     }
 
     async fn with_scope<T>(&self, run: impl AsyncFnOnce(&Scope<'_>) -> T) -> T {
-        let cluster = &InForce::new(self.stored().await);
+        let cluster = &ResolvedGuest::new(self.stored().await);
         let scope = Scope {
             key: &NamespacedName::new("default", "a"),
             cluster,
-            desired: &Desired::parse(cluster, &Settings::default()).unwrap(),
+            desired: &Desired::of(cluster, &Settings::default()).unwrap(),
         };
         run(&scope).await
     }

@@ -16,8 +16,11 @@ use crate::secrets::body::secret_body;
 async fn updates_address_without_probing(#[case] paused: bool, #[case] expected: &[Method]) {
     let slice = json!({ "metadata": { "name": "a-cp-1" }, "addressType": "IPv4", "endpoints": [] });
     let (client, requests) = client(move |_| (StatusCode::OK, slice.clone()));
-    let (cluster, key) = (&InForce::new(cluster()), &NamespacedName::new("n", "a"));
-    let desired = &mut Desired::parse(cluster, &Settings::default()).unwrap();
+    let (cluster, key) = (
+        &ResolvedGuest::new(cluster()),
+        &NamespacedName::new("n", "a"),
+    );
+    let desired = &mut Desired::of(cluster, &Settings::default()).unwrap();
     desired.paused = paused;
     let name = || "a-cp-1".to_owned();
     let meta = Meta {
@@ -60,7 +63,10 @@ fn client_with_ca() -> Client {
 #[tokio::test]
 async fn removing_a_member_drops_connections_to_its_guest() {
     let context = context(&client_with_ca(), Leader::Alone);
-    let (cluster, key) = (&InForce::new(cluster()), &NamespacedName::new("n", "a"));
+    let (cluster, key) = (
+        &ResolvedGuest::new(cluster()),
+        &NamespacedName::new("n", "a"),
+    );
     for cluster in [key.clone(), NamespacedName::new("n", "other")] {
         let target = ClientKey {
             cluster,
@@ -75,7 +81,7 @@ async fn removing_a_member_drops_connections_to_its_guest() {
         scope: &Scope {
             key,
             cluster,
-            desired: &Desired::parse(cluster, &Settings::default()).unwrap(),
+            desired: &Desired::of(cluster, &Settings::default()).unwrap(),
         },
         observed: &Observed::default(),
         plan: &Plan::default(),
@@ -95,8 +101,8 @@ async fn waits_for_one_timeout_per_kind_of_write() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let (mut cluster, key) = (cluster(), &NamespacedName::new("n", "a"));
     cluster.spec.control_plane.endpoint.port = silent.local_addr().unwrap().port().into();
-    let cluster = InForce::new(cluster);
-    let desired = &Desired::parse(&cluster, &Settings::default()).unwrap();
+    let cluster = ResolvedGuest::new(cluster);
+    let desired = &Desired::of(&cluster, &Settings::default()).unwrap();
     let mut observed = Observed::default();
     let endpoint = Service {
         cluster_ip: Some("127.0.0.1".to_owned()),

@@ -45,7 +45,7 @@ async fn status_and_events_land() {
         "lastTransitionTime": "2026-01-01T00:00:00Z",
     }]});
     cluster.status = serde_json::from_value(resumed).unwrap();
-    Box::pin(context.plan_and_execute(&key, &InForce::new(cluster), &mut state))
+    Box::pin(context.plan_and_execute(&key, &ResolvedGuest::new(cluster), &mut state))
         .await
         .unwrap();
     assert!(state.status_written.is_some());

@@ -3,8 +3,9 @@ use std::cell::RefCell;
 use guestcluster_api::restore::{RestorePhase, RestoreStatus};
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_api::status::GuestClusterStatus;
-use guestcluster_planner::model::desired::{Desired, InForce, Settings};
+use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::observed::EtcdMember;
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::store::NamespacedName;
 use rstest::rstest;
 
@@ -119,7 +120,7 @@ fn skips_a_control_plane_that_a_restore_stops(#[case] phase: RestorePhase, #[cas
     };
     let scope = Scope {
         key: &NamespacedName::new("n", "a"),
-        cluster: &InForce::new(cluster.clone()),
+        cluster: &ResolvedGuest::new(cluster.clone()),
         desired: &Desired::parse(cluster, &Settings::default()).unwrap(),
     };
     assert_eq!(should_probe(&scope, &Observed::default()), expected);

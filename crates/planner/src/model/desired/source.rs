@@ -6,23 +6,25 @@ use std::sync::Arc;
 
 use guestcluster_api::class::Rejection;
 use guestcluster_api::restore::{Edit, RestorePhase};
-use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
-use guestcluster_api::status::{NodeImageStatus, Specs};
+use guestcluster_api::spec::GuestClusterSpec;
+use guestcluster_api::status::NodeImageStatus;
 use k8s_openapi::jiff::Timestamp;
 
 use super::pool::Pool;
 use super::requests::Requests;
 use super::{Desired, Settings, SpecErrors};
 use crate::model::newer_settings::Usage;
-use crate::model::revision::inferred::{digest, reverted};
-use crate::model::{access, baking, revision, security};
+use crate::model::resolved::ResolvedGuest;
+use crate::model::revision::Specs;
+use crate::model::revision::restore_patch::{digest, reverted};
+use crate::model::{access, baking, security};
 
 /// A class may also reject something else, such as its own next revision or an earlier edit.
-fn rejected_edit(cluster: &GuestCluster) -> Option<Box<Rejection>> {
+fn rejected_edit(cluster: &ResolvedGuest) -> Option<Box<Rejection>> {
     let rejection = cluster.class()?.rejection.as_ref()?;
-    let edited = cluster.status.as_ref()?.edited_spec.as_ref()?;
-    let needs_admission = digest(&reverted(cluster)?) != digest(cluster.requested_spec());
-    (needs_admission && digest(edited) == digest(&cluster.spec))
+    let edited = cluster.after_restore()?;
+    let needs_admission = digest(&reverted(cluster)?) != digest(&*cluster.requested);
+    (needs_admission && digest(edited) == digest(&cluster.running))
         .then(|| Box::new(rejection.clone()))
 }
 
@@ -51,6 +53,8 @@ pub struct Source {
     pub(crate) is_invalid: bool,
     /// `spec` is the one from before a held edit.
     pub(crate) is_earlier: bool,
+    /// The sign-in settings of the candidate differ from those in force.
+    pub(crate) changes_sign_in: bool,
     /// The user asks for a step of a rotation that is not in force.
     pub(crate) has_held_rotation: bool,
     /// The user has removed the identity provider, which is still in force.
@@ -64,35 +68,32 @@ pub struct Source {
 }
 
 impl Source {
-    pub(super) fn of(cluster: &GuestCluster, settings: &Settings, is_invalid: bool) -> Self {
+    pub(super) fn of(cluster: &ResolvedGuest, settings: &Settings, is_invalid: bool) -> Self {
         let (edit, status) = (cluster.restore_edit(), cluster.status.as_ref());
-        let edited = status.and_then(|status| status.edited_spec.as_deref());
+        let edited = cluster.after_restore();
         let is_verified = status
             .and_then(|status| status.restore.as_ref())
             .is_none_or(|last| {
-                cluster.spec.restore.iter().any(|request| {
+                cluster.running.restore.iter().any(|request| {
                     request.is_due(Some(last))
                         || (request.id == last.request.id && last.phase == RestorePhase::Verifying)
                 })
             });
         let parse = |spec: &GuestClusterSpec| {
-            let mut cluster = cluster.clone();
-            cluster.spec = spec.clone();
+            let mut cluster = cluster.assuming(spec.clone());
             // A deletion ignores errors, but a guest that it orphans keeps what was promoted.
             cluster.metadata.deletion_timestamp = None;
-            let status = cluster.status.get_or_insert_default();
-            (status.edited_spec, status.specs) = (None, None);
-            Box::new(Desired::parse(&cluster, settings))
+            Box::new(Desired::of(&cluster, settings))
         };
-        let mut candidate = revision::candidate(cluster).map(parse);
+        let mut candidate = cluster.candidate().map(parse);
         if let Some(Ok(Desired { source, .. })) = candidate.as_deref_mut()
             && let Some(next) = source.next_node_image.take()
         {
             source.node_image = Some(*next);
         }
-        let rotation = cluster.requested_spec().credentials.rotation;
+        let rotation = cluster.requested.credentials.rotation;
         Self {
-            spec: Arc::new(cluster.spec.clone()),
+            spec: Arc::clone(&cluster.running),
             edit,
             usage: Usage::of(cluster),
             default_images: status
@@ -104,18 +105,20 @@ impl Source {
             next_node_image: status
                 .and_then(|status| status.next_node_image.clone())
                 .filter(|next| {
-                    cluster.spec.image.is_baked() && next.version == cluster.spec.version
+                    cluster.running.image.is_baked() && next.version == cluster.running.version
                 }),
-            specs: status.and_then(|status| status.specs.clone()),
+            specs: cluster.specs.clone(),
             candidate,
             refresh: cluster.class().and_then(|class| {
-                let own = cluster.requested_spec().rollout_after.as_ref();
+                let own = cluster.requested.rollout_after.as_ref();
                 Some((class.images_after.as_ref()?.0, own.map(|time| time.0)))
             }),
             is_invalid,
             is_earlier: edited.is_some(),
-            has_held_rotation: rotation.is_some() && rotation != cluster.spec.credentials.rotation,
+            has_held_rotation: rotation.is_some()
+                && rotation != cluster.running.credentials.rotation,
             has_held_provider_removal: access::has_held_provider_removal(cluster),
+            changes_sign_in: access::changes_sign_in(cluster),
             withdrawn_access: access::withdrawn_by_candidate(cluster),
             edited: edited.filter(|_| is_verified).map(parse),
             rejected_edit: rejected_edit(cluster),
@@ -133,7 +136,7 @@ impl Source {
 
     /// Returns the revision to store, unless the spec from before a restore's edit is unknown.
     pub(crate) fn running(&self) -> Option<&GuestClusterSpec> {
-        let known = self.specs.as_ref().map(|specs| &*specs.running);
+        let known = self.specs.as_ref().map(|specs| &*specs.revision);
         known.or((self.edit == Edit::None).then_some(&self.spec))
     }
 

@@ -1,0 +1,254 @@
+//! `kubectl guestcluster undo`.
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use clap::Args;
+use guestcluster_api::operations::Activity;
+use guestcluster_api::restore::Edit;
+use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
+use guestcluster_planner::fleet::preview::{Change, preview};
+use guestcluster_planner::model::desired::{Desired, Settings};
+use guestcluster_planner::model::history::CHANGE_CAUSE;
+use guestcluster_planner::model::resolved::ResolvedGuest;
+use guestcluster_planner::model::revision::halves::{join, machines};
+use guestcluster_runtime::clock::now;
+use guestcluster_runtime::store::NamespacedName;
+use kube::api::{Patch, PatchParams};
+use kube::{Api, Client, ResourceExt};
+use serde_json::{Map, Value, json};
+
+use crate::adopt::execute::prompt;
+use crate::connection::{Connection, is_forbidden, server_error};
+use crate::guests::{self, object_name};
+use crate::history::{self, Revision};
+use crate::output::{self, section, warn};
+use crate::plan::{self, cost, diff, dry_run};
+
+/// Return a guest's version, images, node settings, control plane and pools to an earlier revision.
+///
+/// All other fields stay, except groups that were bound for other sign-in settings. Without --to-revision, this drops the edit that waits, or else
+/// undoes the last one.
+#[derive(Args)]
+pub struct Options {
+    /// Name of the GuestCluster.
+    #[arg(value_parser = object_name)]
+    name: String,
+    /// Namespace of the GuestCluster; default: the context's namespace.
+    #[arg(short, long, value_name = "NAME", value_parser = object_name)]
+    namespace: Option<String>,
+    /// A revision that the history command lists.
+    #[arg(long, value_name = "NUMBER")]
+    to_revision: Option<i64>,
+    /// Print the merge patch instead of sending it, as for GitOps.
+    #[arg(long)]
+    dry_run: bool,
+    /// Skip the confirmation.
+    #[arg(short, long)]
+    yes: bool,
+}
+
+pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
+    let (client, default) = connection.open().await?;
+    let namespace = options.namespace.as_ref().unwrap_or(&default);
+    let guest = guests::get(&client, namespace, &options.name).await?;
+    if !options.dry_run {
+        guests::ensure_runs(&guest, Activity::Ownership)?;
+    }
+    let revisions = history::read(&client, &guest).await?;
+    let (goal, spec) = target(&guest, &revisions, options.to_revision)?;
+    let changes = diff::changes(&guest.requested, &spec);
+    ensure!(!changes.is_empty(), "the spec is that of {goal} already");
+    let changes: Vec<_> = changes.iter().map(ToString::to_string).collect();
+    warn(section(&format!("Returning to {goal}"), &changes).trim_start());
+    let mut patch = json!({ "spec": merge_patch(&json!(*guest.requested), &json!(spec)) });
+    let checked = Box::pin(check(&client, &guest, &patch, spec, options.dry_run)).await;
+    checked.with_context(|| format!("cannot return to {goal}"))?;
+    if options.dry_run {
+        return output::write(&output::json(&patch)?);
+    }
+    if !options.yes {
+        prompt("Machines that differ from that revision are replaced or deleted.")?;
+    }
+    // The patch replaces the whole list of pools, so it must not overwrite an edit made meanwhile.
+    let live = guests::get(&client, namespace, &options.name).await?;
+    ensure!(
+        (live.uid(), live.metadata.generation) == (guest.uid(), guest.metadata.generation),
+        "the spec was edited meanwhile: run the command again"
+    );
+    patch["metadata"] =
+        json!({ "uid": guest.uid(), "annotations": { CHANGE_CAUSE: format!("undo to {goal}") } });
+    let params = PatchParams {
+        field_manager: Some("kubectl-guestcluster".to_owned()),
+        ..PatchParams::default()
+    };
+    let api = Api::<GuestCluster>::namespaced(client, namespace);
+    let patch = Patch::Merge(patch);
+    api.patch(&options.name, &params.validation_strict(), &patch)
+        .await
+        .map_err(server_error)?;
+    output::write(&format!(
+        "GuestCluster {} returns to {goal}\n",
+        options.name
+    ))
+}
+
+/// Returns the name of the revision to return to, and the spec to write for it.
+fn target(
+    guest: &ResolvedGuest,
+    revisions: &[Revision],
+    number: Option<i64>,
+) -> Result<(String, GuestClusterSpec)> {
+    ensure!(
+        guest.restore_edit() == Edit::None,
+        "the spec has the edit of a restore: revert it with kubectl guestcluster restore --cancel"
+    );
+    let has_class = guest.requested.class_ref.is_some();
+    // A recreated guest has no stored revision until its control plane runs.
+    if let Some(running) = guest
+        .revision()
+        .filter(|_| number.is_none() && !has_class && guest.candidate().is_some())
+    {
+        return Ok((
+            "the running revision".to_owned(),
+            join(&guest.requested, running),
+        ));
+    }
+    let written = |own: &Revision| {
+        own.content
+            .requested
+            .clone()
+            .unwrap_or_else(|| own.content.spec.clone())
+    };
+    let current = machines(&guest.requested);
+    let mut newest_first = revisions.iter().rev();
+    let revision = match number {
+        Some(number) => newest_first
+            .find(|own| own.number == number)
+            .ok_or_else(|| {
+                anyhow!("revision {number} is not stored: see kubectl guestcluster history")
+            })?,
+        None => newest_first
+            .find(|own| written(own) != current)
+            .context("no stored revision has another spec")?,
+    };
+    let goal = format!("revision {}", revision.number);
+    if let Some(class) = revision
+        .content
+        .class
+        .as_ref()
+        .filter(|_| revision.content.requested.is_none())
+    {
+        bail!("{goal} is stored only merged with class {class}: choose another with --to-revision");
+    }
+    Ok((goal, join(&guest.requested, &written(revision))))
+}
+
+/// Shows the cost, and fails if the API server or the operator would refuse the patch.
+async fn check(
+    client: &Client,
+    guest: &ResolvedGuest,
+    patch: &Value,
+    spec: GuestClusterSpec,
+    only_prints: bool,
+) -> Result<()> {
+    let proposed = match dry_run::merge(client, &NamespacedName::of(guest), patch).await {
+        Ok(proposal) => {
+            warn(&cost::text(client, Some(guest), &proposal).await);
+            proposal.cluster
+        }
+        // With GitOps, the user may only read. A policy's refusal names the policy.
+        Err(error)
+            if only_prints && is_forbidden(&error) && !error.to_string().contains("Policy") =>
+        {
+            warn(
+                "note: you may not edit the guest, so the API server has not checked this patch\n",
+            );
+            GuestCluster {
+                spec,
+                ..guest.to_stored()
+            }
+        }
+        Err(error) => return Err(server_error(error)),
+    };
+    let (desired, _) = plan::parse(client, &proposed)
+        .await?
+        .map_err(|error| anyhow!(error))?;
+    let change = Change {
+        current: Some(&Desired::parse_partial(guest, &Settings::default()).0),
+        desired: &desired,
+        status: &guest.status.clone().unwrap_or_default(),
+        observed: None,
+    };
+    let blockers = preview(&change, now()).blockers;
+    ensure!(blockers.is_empty(), blockers.join("; "));
+    Ok(())
+}
+
+/// Returns the JSON merge patch (RFC 7386) from one value to another.
+fn merge_patch(from: &Value, to: &Value) -> Value {
+    let (Some(old), Some(new)) = (from.as_object(), to.as_object()) else {
+        return to.clone();
+    };
+    let changed = old
+        .keys()
+        .chain(new.keys())
+        .filter(|key| from[key] != to[key]);
+    let entries: Map<_, _> = changed
+        .map(|key| (key.clone(), merge_patch(&from[key], &to[key])))
+        .collect();
+    entries.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::tests::{guest, revision, spec};
+
+    fn undo(guest: &ResolvedGuest, number: Option<i64>) -> Result<(String, i32)> {
+        let stored = [(1, 1), (2, 2), (3, 4), (4, 4)];
+        let revisions = stored.map(|(number, cpu)| revision(number, json!({ "spec": spec(cpu) })));
+        let (goal, spec) = target(guest, &revisions, number)?;
+        Ok((goal, spec.workers[0].machine.cpu))
+    }
+
+    #[test]
+    fn drops_a_waiting_edit_before_it_undoes_the_last_one() {
+        let (waiting, settled) = (guest(&spec(8), &spec(4)), guest(&spec(4), &spec(4)));
+        assert_eq!(
+            undo(&waiting, None).unwrap(),
+            ("the running revision".to_owned(), 4)
+        );
+        assert_eq!(undo(&settled, None).unwrap(), ("revision 2".to_owned(), 2));
+        assert_eq!(
+            undo(&waiting, Some(1)).unwrap(),
+            ("revision 1".to_owned(), 1)
+        );
+        assert!(
+            undo(&settled, Some(9))
+                .unwrap_err()
+                .to_string()
+                .contains("not stored")
+        );
+    }
+
+    #[test]
+    fn patch_returns_the_machines_and_leaves_the_rest() {
+        let mut now = spec(4);
+        now["node"] = json!({ "sshAuthorizedKeys": ["ssh-ed25519 AAAA ann"] });
+        now["hibernated"] = json!(true);
+        now["controlPlane"] =
+            json!({ "oidc": { "issuerURL": "https://a.example", "clientID": "a" } });
+        now["security"] = json!({ "groupBindings": [{ "group": "ops", "clusterRole": "edit" }] });
+        let guest = guest(&now, &now);
+        let (_, goal) = target(&guest, &[revision(1, json!({ "spec": spec(2) }))], None).unwrap();
+        let mut object = json!(*guest.requested);
+        let patch = merge_patch(&object, &json!(goal));
+        json_patch::merge(&mut object, &patch);
+        assert_eq!(object, json!(goal));
+        let fields: Vec<_> = patch.as_object().unwrap().keys().collect();
+        assert_eq!(
+            fields,
+            ["controlPlane", "node", "security", "workers"],
+            "the groups were those of the provider"
+        );
+    }
+}
