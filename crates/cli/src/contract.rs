@@ -115,7 +115,6 @@ async fn ensure_servable(client: &Client, api: &Api<DynamicObject>) -> Result<()
 }
 
 /// Changes no CRD unless the API server accepts all in a dry run.
-#[expect(clippy::disallowed_methods, reason = "replaces a CRD")]
 async fn edit(
     api: &Api<DynamicObject>,
     crds: &[DynamicObject],

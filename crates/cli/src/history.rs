@@ -200,7 +200,7 @@ pub mod tests {
 
     #[test]
     fn lists_each_change_with_its_author() {
-        let revisions = [
+        let revisions = vec![
             revision(4, json!({ "spec": spec(2) })),
             revision(5, json!({ "spec": spec(4), "images": { "node": "old" } })),
             revision(6, json!({ "spec": spec(4), "images": { "node": "new" } })),

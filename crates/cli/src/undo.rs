@@ -99,7 +99,7 @@ fn target(
 ) -> Result<(String, GuestClusterSpec)> {
     ensure!(
         guest.restore_edit() == Edit::None,
-        "the spec has the edit of a restore: revert it with kubectl guestcluster restore --cancel"
+        "the spec has the edit of a restore: revert it with restore --cancel"
     );
     let has_class = guest.requested.class_ref.is_some();
     // A recreated guest has no stored revision until its control plane runs.

@@ -90,7 +90,6 @@ async fn check(api: &Api<DynamicObject>, field: &Field) -> Result<()> {
             ..PostParams::default()
         };
         let name = before.metadata.name.as_ref().unwrap();
-        #[expect(clippy::disallowed_methods, reason = "a dry run of a user's edit")]
         let actual = match api.replace(name, &dry_run, &edited).await {
             Ok(_) => simulate(spec(before), spec(after), expected).context(verb)?,
             Err(kube::Error::Api(status)) if status.code == 422 => Effect::Immutable,

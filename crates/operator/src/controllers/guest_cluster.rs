@@ -38,6 +38,7 @@ use std::time::Duration;
 
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_planner::lifecycle::promotion::promote;
+use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::action::Plan;
 use guestcluster_planner::model::desired::{Desired, Identity, SpecErrors};
 use guestcluster_planner::model::observed::Observed;
@@ -162,12 +163,8 @@ impl Controller {
         };
         drop(previous);
         // Only the actions of a restore read the hosts.
-        if !plan.actions.iter().any(|action| {
-            matches!(
-                action,
-                guestcluster_planner::model::action::Action::Restore(_)
-            )
-        }) {
+        let is_restore = |action| matches!(action, &Action::Restore(_));
+        if !plan.actions.iter().any(is_restore) {
             snapshots.take_back(loan, &mut observed.infra);
         }
         let run = Reconcile {

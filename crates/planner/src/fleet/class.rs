@@ -236,11 +236,11 @@ fn with_class(
             format!("Class {name} (revision {}): {errors}", revision.revision),
         )
     };
-    let merged = merge(&*input.cluster.requested, &revision)
+    let merged = merge(&input.cluster.requested, &revision)
         .map_err(|errors| violation(errors.to_string()))?;
     let (mut spec, before) = (merged.spec, previous.spec());
     let bounds = bounds::Bounds(&revision.allowed_overrides);
-    let grows = bounds.check_growth(before.as_ref(), &*input.cluster.requested);
+    let grows = bounds.check_growth(before.as_ref(), &input.cluster.requested);
     grows.map_err(violation)?;
     let tenant = tenant_of(input.namespace);
     let label = labelled.unwrap_or(tenant);

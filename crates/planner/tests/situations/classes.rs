@@ -112,6 +112,14 @@ impl Site {
         created
     }
 
+    /// Returns a new guest without a class, whose spec has what the class would give it.
+    pub fn create_equal(&self, name: &str) -> GuestCluster {
+        let mut guest = self.create(name);
+        guest.spec = GuestClusterSpec::clone(&running(&guest));
+        (guest.status, guest.spec.tenant) = (None, None);
+        guest
+    }
+
     pub fn edit(&self, existing: &mut GuestCluster, patch: &Value) -> String {
         existing.spec = guest("", patch).spec;
         *existing.metadata.generation.as_mut().unwrap() += 1;
@@ -338,9 +346,7 @@ fn rejected_edit_does_not_stop_remediation(#[case] patch: Value, #[case] reason:
 #[test]
 fn running_guest_takes_an_equal_class_without_a_rollout() {
     let site = Site::new(&json!({}));
-    let mut classless = site.create("g");
-    (classless.status, classless.spec.tenant) = (None, None);
-    let mut world = settled(classless);
+    let mut world = settled(site.create_equal("g"));
     world.edit(|guest| {
         assert_eq!(site.admit(guest), "");
         assert_eq!(site.admit(guest), "");

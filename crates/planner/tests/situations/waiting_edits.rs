@@ -223,19 +223,6 @@ fn class_withdraws_access_while_its_rollout_is_held(
 }
 
 #[test]
-fn waiting_rename_stops_an_older_operator() {
-    let mut world = after(&[CloseWindow(true), Step::RenamePool(true)]);
-    let is_marked = |world: &World| {
-        json!(world.status().newer_settings)
-            .to_string()
-            .contains("status.revision")
-    };
-    assert!(is_marked(&world));
-    play(&mut world, &[Step::RenamePool(false)]);
-    assert!(!is_marked(&world) && world.is_ready());
-}
-
-#[test]
 fn revert_takes_no_other_edit_along() {
     let mut world = settled(
         cluster("prod")

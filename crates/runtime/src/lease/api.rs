@@ -44,7 +44,6 @@ impl LeaseApi for NamedLease {
         self.api.create(&PostParams::default(), &lease).await
     }
 
-    #[expect(clippy::disallowed_methods, reason = "replaces a Lease")]
     async fn replace(&self, lease: &Lease) -> kube::Result<Lease> {
         // `lease` was read earlier, so it has the resource version that makes this PUT conditional.
         self.api

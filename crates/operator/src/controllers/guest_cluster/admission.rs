@@ -74,7 +74,7 @@ impl Admission<'_> {
                 // Decide again under the lock, and hold it until the cache has the result. Otherwise
                 // two guests could both take the rest of a quota.
                 Step::Record(_) if guard.is_none() => {
-                    guard = Some(self.states.admission.lock().await)
+                    guard = Some(self.states.admission.lock().await);
                 }
                 Step::Record(class) => {
                     if !self.record(key, cluster, class.map(|class| *class)).await? {

@@ -22,6 +22,7 @@ use crate::model::window::can_close;
 /// The value of the `guestcluster.dev/record` annotation.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
+#[allow(clippy::struct_excessive_bools, reason = "a stored format")]
 pub(super) struct Inherited {
     /// Counts the changes of the whole record.
     pub(super) serial: u32,

@@ -23,7 +23,7 @@ use crate::model::{access, baking, security};
 fn rejected_edit(cluster: &ResolvedGuest) -> Option<Box<Rejection>> {
     let rejection = cluster.class()?.rejection.as_ref()?;
     let edited = cluster.after_restore()?;
-    let needs_admission = digest(&reverted(cluster)?) != digest(&*cluster.requested);
+    let needs_admission = digest(&reverted(cluster)?) != digest(&cluster.requested);
     (needs_admission && digest(edited) == digest(&cluster.running))
         .then(|| Box::new(rejection.clone()))
 }

@@ -17,11 +17,9 @@ use crate::situations::settled;
 fn recreated(was_hardened: bool, step: Option<RotationStep>) -> World {
     let effective = |hardened| {
         let class = json!({ "template": { "security": { "hardened": hardened } } });
-        Site::new(&class).create("g")
+        Site::new(&class).create_equal("g")
     };
-    let mut before = effective(was_hardened);
-    before.status = None;
-    let mut old = settled(before);
+    let mut old = settled(effective(was_hardened));
     old.edit(|guest| guest.spec.credentials.rotation = step.map(|step| Rotation::new(2, step)));
     settle(&mut old);
     old.take_backup();

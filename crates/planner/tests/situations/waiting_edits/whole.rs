@@ -270,7 +270,7 @@ fn history_keeps_the_last_ten_edits_of_the_machines() {
     let mut world = frozen().with_history();
     settle(&mut world);
     edit(&mut world, |spec| {
-        spec.workers[0].drain_timeout_seconds = 60
+        spec.workers[0].drain_timeout_seconds = 60;
     });
     edit(&mut world, |spec| spec.workers[0].machine.cpu = 2);
     assert_eq!(
@@ -281,7 +281,7 @@ fn history_keeps_the_last_ten_edits_of_the_machines() {
     play(&mut world, &[CloseWindow(false)]);
     for value in 0..12 {
         edit(&mut world, |spec| {
-            spec.workers[0].labels = [("a".to_owned(), value.to_string())].into()
+            spec.workers[0].labels = [("a".to_owned(), value.to_string())].into();
         });
     }
     let history = world.history();
@@ -306,7 +306,7 @@ fn edit_waits_at_any_size(
     let file = json!({ "path": "/etc/large", "content": "x".repeat(bytes) });
     let idle = json!({ "name": "idle", "replicas": 0, "node": { "files": [file] } });
     edit(&mut world, |spec| {
-        spec.workers.push(from_value(idle).unwrap())
+        spec.workers.push(from_value(idle).unwrap());
     });
     edit(&mut world, |spec| spec.workers[0].machine.cpu = 2);
     play(&mut world, step.as_slice());

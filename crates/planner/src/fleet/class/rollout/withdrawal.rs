@@ -39,7 +39,7 @@ pub fn with_rollouts<'a>(
             })
     });
     class
-        .and_then(|class| withdraw(&next, &*guest.requested, &json!(class.spec.template)))
+        .and_then(|class| withdraw(&next, &guest.requested, &json!(class.spec.template)))
         .unwrap_or(next)
 }
 
