@@ -195,6 +195,8 @@ admission:
 rbac:
   # Create the ClusterRole guestcluster-tenant, for RoleBindings in tenant namespaces.
   tenantRole: true
+  # Create the read-only ClusterRole guestcluster-viewer, and aggregate it to view.
+  viewerRole: true
   # Create the ClusterRoles guestcluster-privileged, guestcluster-vm-access and
   # guestcluster-volume-expansion.
   adminRoles: true

@@ -3785,6 +3785,12 @@ spec:
                 default: false
                 description: True once the first API server has responded. Only a restore resets it.
                 type: boolean
+              lastBackup:
+                description: "With `spec.backup`: when the newest completed backup started."
+                format: date-time
+                maxLength: 32768
+                nullable: true
+                type: string
               mtu:
                 description: The measured MTUs, if `spec.network.mtu.verify` is set.
                 nullable: true

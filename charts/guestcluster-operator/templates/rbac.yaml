@@ -84,3 +84,24 @@ rules:
     resources: [guestclusterclasses]
     verbs: [get, list, watch]
 {{- end }}
+{{- if .Values.rbac.viewerRole }}
+---
+# Shows guests and their backups, and no Secret. Whoever has view, edit or admin has it too.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: guestcluster-viewer
+  labels:
+    {{- include "operator.labels" . | nindent 4 }}
+    rbac.authorization.k8s.io/aggregate-to-view: "true"
+rules:
+  - apiGroups: [guestcluster.dev]
+    resources: [guestclusters, guestclusterbackups, guestclusterclasses, guestclusterrollouts, hostmaintenances]
+    verbs: [get, list, watch]
+  - apiGroups: [apps]
+    resources: [controllerrevisions]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [get, list, watch]
+{{- end }}

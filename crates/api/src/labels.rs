@@ -96,6 +96,8 @@ pub const ADDON_NAME: &str = "guestcluster.dev/addon-name";
 pub const GAMEDAY: &str = "guestcluster.dev/gameday";
 /// On a Secret or PVC: `true` lets the namespace's guests use it for backups.
 pub const BACKUP_STORAGE: &str = "guestcluster.dev/backup-storage";
+/// Annotation: with `true`, admission lets a user delete the only copy of some data.
+pub const ALLOW_DATA_LOSS: &str = "guestcluster.dev/allow-data-loss";
 /// On a GuestClusterBackup that the operator created: `schedule` or `upgrade`. See `status.trigger`.
 pub const BACKUP_TRIGGER: &str = "guestcluster.dev/backup-trigger";
 /// On a backup Pod: the name of the GuestCluster.

@@ -29,6 +29,16 @@ pub fn endpoint_service(cluster: &str) -> String {
     format!("{cluster}-api")
 }
 
+/// Returns the name of the PVC that holds an uploaded backup. No disk's name has a dot.
+pub fn upload_claim(cluster: &str, sha256: &str) -> String {
+    format!("{cluster}.upload-{sha256:.8}")
+}
+
+/// Returns whether [`upload_claim`] gives this name.
+pub fn is_upload_claim(cluster: &str, name: &str) -> bool {
+    name.starts_with(&upload_claim(cluster, ""))
+}
+
 /// The ConfigMap with the public documents of the guest's service account issuer.
 pub fn issuer(cluster: &str) -> String {
     format!("{cluster}-issuer")

@@ -57,6 +57,9 @@ pub struct GuestClusterStatus {
     /// The spec that the guest runs, once it has been initialised.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Box<Revision>>,
+    /// With `spec.backup`: when the newest completed backup started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_backup: Option<Time>,
     /// The current or last restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<crate::restore::RestoreStatus>,

@@ -16,6 +16,7 @@ pub mod rehearsal;
 pub mod restore;
 mod store;
 pub mod task;
+pub mod transfer;
 mod transport;
 
 use std::fmt::Display;

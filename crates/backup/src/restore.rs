@@ -7,7 +7,7 @@ mod upload;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufReader, BufWriter, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ use serde_json::json;
 use crate::archive::{self, Header, SNAPSHOT};
 use crate::etcd::{Member, Tls};
 use crate::transport::certificates;
-use crate::{Error, failed, task};
+use crate::{Error, failed, task, transfer};
 pub use upload::receive;
 
 /// Written after the snapshot, so it marks that as complete.
@@ -253,7 +253,8 @@ fn accept(
 
 fn respond(stream: TcpStream, config: &Arc<ServerConfig>, dir: &Path, bump: i64) -> io::Result<()> {
     let mut stream = accept(stream, config)?;
-    let request = task::request_line(&mut stream).ok_or(io::ErrorKind::InvalidData)?;
+    let request =
+        transfer::request_line(BufReader::new(&mut stream)).ok_or(io::ErrorKind::InvalidData)?;
     let mut output = BufWriter::with_capacity(BUFFER_BYTES, stream);
     let head = |status: &str, length: u64| {
         format!("HTTP/1.0 {status}\r\nContent-Length: {length}\r\n\r\n")

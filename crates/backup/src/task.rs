@@ -1,9 +1,7 @@
 //! The work of backup Pods.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::TcpListener;
+use std::io;
 use std::path::Path;
-use std::time::Duration;
 
 use guestcluster_api::backup::{
     ACCESS_KEY_ID, BackupLocation, BackupResult, CA_KEY, Destination, IDENTITY_KEY, SECRET_KEY,
@@ -103,29 +101,4 @@ impl Source {
         ))
         .into())
     }
-}
-
-/// Sends an encrypted file to the first HTTP client that asks for `/<sha256>`. The client detects a
-/// short transfer by that digest.
-pub fn serve_once(listener: &TcpListener, sha256: &str, mut file: impl Read) -> Result<(), Error> {
-    let expected = format!("GET /{sha256} HTTP/1.1");
-    loop {
-        let (mut stream, _) = listener.accept()?;
-        stream.set_read_timeout(Some(Duration::from_secs(5)))?;
-        if request_line(&stream).as_ref() == Some(&expected) {
-            stream
-                .write_all(b"HTTP/1.0 200 OK\r\nContent-Type: application/octet-stream\r\n\r\n")?;
-            io::copy(&mut file, &mut stream)?;
-            return Ok(());
-        }
-    }
-}
-
-/// Also consumes the headers, because closing a socket with unread data resets it.
-pub(crate) fn request_line(stream: impl Read) -> Option<String> {
-    let mut lines = BufReader::new(stream.take(64 << 10))
-        .lines()
-        .map_while(Result::ok);
-    let first = lines.next()?;
-    lines.any(|line| line.is_empty()).then_some(first)
 }

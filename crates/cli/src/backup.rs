@@ -1,6 +1,8 @@
 //! `kubectl guestcluster backup`: takes, lists and downloads backups.
 
 pub mod download;
+mod transfer_pod;
+pub mod upload;
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -12,6 +12,7 @@ mod load_balancer;
 mod namespaces;
 mod network;
 mod platform;
+mod production;
 mod snapshot;
 mod storage;
 mod taints;
@@ -21,22 +22,29 @@ mod tests;
 use clap::Args;
 
 use crate::connection::Connection;
-use crate::guests::object_name;
+use crate::guests::{self, object_name};
 use crate::output::Format;
 use crate::shape::Shape;
 use finding::{Finding, Outcome, Status};
 pub use snapshot::{OPERATOR, flag_values};
 use snapshot::{Read, Snapshot};
 
-/// Check that the infrastructure cluster can run guests, and print a fix for each problem.
+/// Check the infrastructure cluster, or one guest, and print a fix for each problem.
 ///
-/// Changes nothing without --live, and works before the operator is installed. Describe the guest
-/// with the flags of `create`. The report ends with the chart values and flags that the site needs.
-/// FAIL: that guest will
-/// not work. WARN: some guests will not work, or a setup step remains. UNKNOWN: the API does not
-/// show it, or you lack RBAC permission. The exit code is 1 if any check fails.
+/// Without NAME, checks that the site can run guests, also before the operator is installed. Describe
+/// the guest with the flags of `create`. FAIL: that guest will not work. WARN: some guests will not
+/// work, or a setup step remains. The report ends with the chart values and flags that the site needs.
+///
+/// With NAME, holds that guest against the production checklist. FAIL: one failure or mistake can end
+/// the guest. WARN: an item is open.
+///
+/// UNKNOWN: the API does not show it, or you lack RBAC permission. Changes nothing without --live. The
+/// exit code is 1 if any check fails.
 #[derive(Args)]
 pub struct Options {
+    /// Name of the GuestCluster.
+    #[arg(value_parser = object_name, conflicts_with_all = ["Shape", "LiveOptions", "volumes"])]
+    name: Option<String>,
     #[command(flatten)]
     guest: PlannedGuest,
 
@@ -50,7 +58,7 @@ pub struct Options {
 /// The settings of a future guest that change what it needs.
 #[derive(Args, Default)]
 struct PlannedGuest {
-    /// Namespace of the guest; default: every namespace labelled for guests.
+    /// Namespace of the guest; default: the context's with NAME, else every one labelled for guests.
     #[arg(short, long, value_name = "NAME", value_parser = object_name)]
     namespace: Option<String>,
     #[command(flatten)]
@@ -62,6 +70,12 @@ struct PlannedGuest {
 
 /// Runs the subcommand.
 pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<()> {
+    if let Some(name) = &options.name {
+        let (client, default) = connection.open().await?;
+        let namespace = options.guest.namespace.as_ref().unwrap_or(&default);
+        let guest = guests::get(&client, namespace, name).await?;
+        return report(options, &production::read(&client, &guest).await?, Ok(()));
+    }
     let planned = guest::admit(&options.guest.shape)?;
     let (client, _) = connection.open().await?;
     let cluster = Snapshot::read(&client, options.guest.namespace.as_deref()).await?;
@@ -82,6 +96,10 @@ pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<(
         &mut findings,
     ))
     .await;
+    report(options, &findings, live)
+}
+
+fn report(options: &Options, findings: &[Finding], live: anyhow::Result<()>) -> anyhow::Result<()> {
     options
         .output
         .print(&findings, |all| finding::render(all))?;

@@ -2,17 +2,20 @@
 
 use anyhow::{Result, anyhow};
 use guestcluster_api::class::{AppliedClass, GuestClusterClass};
+use guestcluster_api::names::secrets;
 use guestcluster_api::operations::{Activity, Mode};
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_operator::cache::revisions;
 use guestcluster_operator::snapshot::ListError;
+use guestcluster_pki::KUBECONFIG_KEY;
 use guestcluster_planner::fleet::class;
 use guestcluster_planner::model::resolved::ResolvedGuest;
-use k8s_openapi::api::core::v1::Namespace;
+use guestcluster_runtime::kubeconfig;
+use k8s_openapi::api::core::v1::{Namespace, Secret};
 use kube::{Api, Client, ResourceExt};
 use serde_json::json;
 
-use crate::connection::{is_forbidden, server_error};
+use crate::connection::{interactive_client, is_forbidden, server_error};
 use crate::manifests;
 
 /// Returns a GuestCluster with its spec in force.
@@ -41,6 +44,17 @@ pub async fn with_large_revision(client: &Client, guest: ResolvedGuest) -> Resul
     Ok(revision
         .map(|own| revisions::resolve(&guest, &own))
         .unwrap_or(guest))
+}
+
+/// Returns a client for the guest's own API.
+pub async fn connect(client: &Client, guest: &ResolvedGuest) -> Result<Client> {
+    let name = secrets::kubeconfig(&guest.name_any());
+    let api = Api::<Secret>::namespaced(client.clone(), &guest.namespace().unwrap_or_default());
+    let data = api.get(&name).await.map_err(server_error)?.data;
+    let text = data.and_then(|mut data| data.remove(KUBECONFIG_KEY));
+    let config = kubeconfig::config(&String::from_utf8(text.unwrap_or_default().0)?);
+    let config = config.map_err(|reason| anyhow!("Secret {name} cannot be used: {reason}"))?;
+    Ok(interactive_client(config)?)
 }
 
 /// Fails if an activity would wait for more than the operator's own progress.

@@ -7,6 +7,7 @@ mod capacity;
 mod check;
 mod columns;
 mod completion;
+mod conditions;
 mod connection;
 mod contract;
 mod create;
@@ -18,6 +19,7 @@ mod guests;
 mod hibernate;
 mod history;
 mod kubeconfig;
+mod list;
 mod machine;
 mod manifests;
 mod map;
@@ -71,6 +73,7 @@ enum Command {
     Hibernate(hibernate::Hibernate),
     History(history::Options),
     Kubeconfig(kubeconfig::Options),
+    List(list::Options),
     Map(map::Options),
     Plan(plan::Options),
     /// Replace one machine with a new one, and delete its disks.
@@ -165,6 +168,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
             Command::History(options) => history::run(&arguments.connection, options).await,
             Command::Undo(options) => Box::pin(undo::run(&arguments.connection, options)).await,
             Command::Undrain(options) => undrain::run(&arguments.connection, options).await,
+            Command::List(options) => list::run(&arguments.connection, options).await,
             Command::Map(options) => map::run(&arguments.connection, options).await,
         }?;
         Ok(ExitCode::SUCCESS)

@@ -15,13 +15,16 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use guestcluster_api::conditions::Reason;
+use guestcluster_api::names;
 use guestcluster_api::operations::Activity;
 use guestcluster_api::restore::{RestorePhase, RestoreRequest, RestoreStatus};
+use guestcluster_api::spec::GuestClusterSpec;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
 
 use crate::adopt::execute::prompt;
+use crate::backup::upload;
 use crate::connection::Connection;
 use crate::plan::cost;
 use guestcluster_planner::model::resolved::ResolvedGuest;
@@ -54,7 +57,8 @@ pub struct Options {
     /// After quorum loss: take the data from this surviving control-plane machine.
     #[arg(long, value_name = "MACHINE", group = "mode")]
     from_member: Option<String>,
-    /// Restore this file from the bucket, or from the guest's backup destination.
+    /// Restore this downloaded file. If it does not exist here, or with --s3-endpoint: this file in
+    /// the guest's backup destination, or in the bucket.
     #[arg(long, value_name = "PATH", group = "mode")]
     file: Option<String>,
     #[command(flatten)]
@@ -140,9 +144,36 @@ impl Command<'_> {
             None => Box::pin(self.recreate()).await?,
         };
         if options.dry_run {
-            Ok(())
-        } else {
-            self.follow(id, approved.as_ref()).await
+            return Ok(());
+        }
+        let result = self.follow(id, approved.as_ref()).await;
+        self.remove_upload().await;
+        result
+    }
+
+    /// The PVC gets the class of the control plane's disks, since a site may have no default.
+    async fn upload(&self, source: &Source, spec: &GuestClusterSpec) -> anyhow::Result<()> {
+        let Some(file) = &source.local else {
+            return Ok(());
+        };
+        let class = &spec.control_plane.machine.root_disk.storage_class_name;
+        file.upload(&self.client, &self.namespace, class.as_deref())
+            .await
+    }
+
+    async fn remove_upload(&self) {
+        let cluster = self.clusters().get(&self.options.name).await.ok();
+        let last = cluster
+            .as_ref()
+            .filter(|own| waiting(own).is_none())
+            .and_then(status);
+        let claim = last
+            .filter(|last| last.phase.is_finished())
+            .and_then(|last| last.request.location.as_ref()?.destination.pvc.as_ref());
+        if let Some(claim) =
+            claim.filter(|own| names::is_upload_claim(&self.options.name, &own.claim_name))
+        {
+            upload::remove(&self.client, &self.namespace, &claim.claim_name).await;
         }
     }
 
@@ -179,7 +210,13 @@ impl Command<'_> {
             (false, _) => "The current state is not backed up.",
         };
         let warning = format!("{}\n{precaution}", consequences(cluster, &source));
-        self.submit(cluster, &request, warning.trim_end(), backs_up)
+        let prepare = async {
+            if backs_up {
+                self.back_up().await?;
+            }
+            self.upload(&source, &cluster.running).await
+        };
+        self.submit(cluster, &request, warning.trim_end(), Box::pin(prepare))
             .await
     }
 
@@ -205,7 +242,7 @@ impl Command<'_> {
                 ..request.clone()
             },
             &format!("{warning}{notice}"),
-            false,
+            async { Ok(()) },
         )
         .await
     }
@@ -215,15 +252,13 @@ impl Command<'_> {
         cluster: &ResolvedGuest,
         request: &RestoreRequest,
         warning: &str,
-        backs_up: bool,
+        prepare: impl Future<Output = anyhow::Result<()>>,
     ) -> anyhow::Result<u32> {
         let mut patch = self.options.patch.clone().unwrap_or_default();
         patch["metadata"]["uid"] = json!(cluster.uid());
         patch["spec"]["restore"] = replacing(&json!(cluster.running.restore), json!(request));
         if self.confirm_patch(cluster, warning, &patch).await? {
-            if backs_up {
-                self.back_up().await?;
-            }
+            prepare.await?;
             let params = PatchParams::default().validation_strict();
             self.clusters()
                 .patch(&self.options.name, &params, &Patch::Merge(patch))

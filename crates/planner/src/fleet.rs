@@ -7,4 +7,5 @@ pub mod headroom;
 pub mod maintenance;
 pub mod preview;
 pub mod sample;
+pub mod size;
 pub mod upkeep;

@@ -81,6 +81,10 @@ pub fn status(
         template_aliases: manifests::template_aliases(desired, observed),
         default_images: operator_change::default_images(desired, plan, previous),
         newer_settings: newer_settings::status(desired, observed, previous),
+        last_backup: match &observed.backups {
+            Some(backups) => backups.last.map(Time),
+            None => desired.backup.as_ref().and(previous.last_backup.clone()),
+        },
         restore: previous.restore.clone(),
         spec_digest: desired
             .source

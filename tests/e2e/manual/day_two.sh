@@ -17,6 +17,31 @@ confirm kubectl guestcluster replace prod prod-general-1 -n tenant-a | has Repla
 kubectl -n tenant-a annotate --overwrite guestcluster prod "guestcluster.dev/open-until=$(date -u -d +2hours +%FT%TZ)"
 settle
 
+step history and undo
+eventually 'Revision 1' kubectl guestcluster history prod -n tenant-a
+edit '{"workers": [{"name": "general", "replicas": 1, "labels": {"tier": "web"}}]}'
+eventually 'labels.tier' kubectl guestcluster history prod -n tenant-a
+confirm kubectl guestcluster undo prod -n tenant-a
+field guestcluster/prod .spec.workers | refused has tier
+settle
+
+step copy for staging
+kubectl guestcluster kubeconfig prod -n tenant-a > prod.kubeconfig
+guest create namespace shop
+guest -n shop create deployment web --image=web --replicas=0
+guest -n shop expose deployment web --port=80 --type=NodePort
+guest -n shop create secret generic password --from-literal=value=production
+kubectl -n tenant-a get guestcluster prod -o json | jq -f examples/staging/guest.jq | kubectl -n tenant-a create -f -
+kubectl -n tenant-a wait --for=condition=Ready --timeout=15m guestcluster/staging
+kubectl guestcluster kubeconfig staging -n tenant-a > staging.kubeconfig
+kubectl --kubeconfig staging.kubeconfig create namespace shop
+kubectl --kubeconfig prod.kubeconfig -n shop get deploy,sts,ds,cronjob,svc,cm,sa,role,rolebinding,pvc,hpa,pdb,netpol -o json \
+	| jq -f examples/staging/applications.jq | kubectl --kubeconfig staging.kubeconfig apply -f -
+kubectl --kubeconfig staging.kubeconfig -n shop get deploy/web svc/web
+refused kubectl --kubeconfig staging.kubeconfig -n shop get secret password | has NotFound
+[ "$(field secret/prod-ca '.data.tls\.crt')" != "$(field secret/staging-ca '.data.tls\.crt')" ]
+kubectl -n tenant-a delete guestcluster staging
+
 step revoke
 kubectl guestcluster kubeconfig prod -n tenant-a > prod.kubeconfig
 kubectl -n tenant-a patch guestcluster prod --type=merge -p '{"spec": {"credentials": {"kubeconfigGeneration": 1}}}'

@@ -35,6 +35,8 @@ kubectl get vm -A -l guestcluster.dev/cluster -o json | jq -r '.items[]
   | .metadata.namespace + "/" + .metadata.name' | refused has prod
 
 step plugin
+kubectl guestcluster list -A | has 'tenant-a +prod +(Healthy|Degraded)'
+refused kubectl guestcluster check prod -n tenant-a | has 'FAIL +backups'
 kubectl guestcluster bundle prod -n tenant-a | has 'Wrote prod-bundle-'
 kubectl guestcluster map -n tenant-a | has "$machine .*host-"
 kubectl guestcluster map -A -o html > map.html

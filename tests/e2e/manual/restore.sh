@@ -50,3 +50,10 @@ confirm kubectl guestcluster restore prod -n tenant-a --backup before-mistake
 guest get configmap precious
 kubectl guestcluster backup list -n tenant-a | has 'prod-before-restore-.* Completed'
 settle
+
+step restore a downloaded file
+kubectl guestcluster backup download before-mistake -n tenant-a
+guest delete configmap precious
+confirm kubectl guestcluster restore prod -n tenant-a --file ./before-mistake.tar.gz.age --key-secret backup-key
+guest get configmap precious
+settle

@@ -1,5 +1,6 @@
 //! Group `backup`: backups, rehearsals and restores, on one shared guest.
 
+mod downloaded;
 pub(crate) mod interplay;
 mod refusals;
 pub(crate) mod restore;
@@ -31,6 +32,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(interplay::restore_keeps_released_addon, faults),
         scenario!(interplay::restore_outlives_its_service, faults),
         scenario!(interplay::recreate_backup_object, faults),
+        scenario!(downloaded::restore_from_download, faults),
         scenario!(restore::restore_from_bucket, faults),
         scenario!(restore::restore_from_member, faults),
         scenario!(restore::restore_from_restarted_member, faults),

@@ -10,14 +10,7 @@ use guestcluster_planner::model::desired::Desired;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde::Serialize;
 
-/// Conditions that are abnormal when true. All others are abnormal when false.
-const NEGATIVE: [ConditionType; 5] = [
-    ConditionType::Deleting,
-    ConditionType::Paused,
-    ConditionType::Stalled,
-    ConditionType::Remediating,
-    ConditionType::Reconciling,
-];
+use crate::conditions::{is, is_abnormal};
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -157,10 +150,6 @@ fn host(name: &str, hosts: Option<&[guestcluster_capacity::Host]>) -> Host {
     }
 }
 
-fn is(condition: &Condition, types: &[ConditionType]) -> bool {
-    types.iter().any(|type_| type_.as_str() == condition.type_)
-}
-
 /// Problems sort in this order. Each can cause those after it.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Layer {
@@ -223,7 +212,7 @@ fn problems(generation: i64, status: &GuestClusterStatus, pools: &[Pool]) -> Vec
 }
 
 fn condition_problems(conditions: &[Condition]) -> Vec<(Layer, String)> {
-    use ConditionType::{Accepted, Deleting, LiveMigratable, Paused, Ready, Remediating, Stalled};
+    use ConditionType::{Accepted, Deleting, Paused, Ready, Remediating, Stalled};
     let layer = |c: &Condition| {
         let layers: [(&[_], _); 3] = [
             (&[Accepted, Deleting, Paused], Layer::Spec),
@@ -235,11 +224,7 @@ fn condition_problems(conditions: &[Condition]) -> Vec<(Layer, String)> {
             .find(|(types, _)| is(c, types))
             .map_or(Layer::Other, |(_, layer)| layer)
     };
-    // Guests cannot live-migrate by default.
-    let is_abnormal = |c: &&Condition| {
-        !is(c, &[LiveMigratable]) && c.status == if is(c, &NEGATIVE) { "True" } else { "False" }
-    };
-    let mut abnormal: Vec<_> = conditions.iter().filter(is_abnormal).collect();
+    let mut abnormal: Vec<_> = conditions.iter().filter(|c| is_abnormal(c)).collect();
     abnormal.sort_by_key(|c| layer(c));
     // Summary conditions repeat the message of another.
     let mut seen = BTreeSet::new();

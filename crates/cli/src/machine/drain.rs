@@ -3,19 +3,14 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
-use guestcluster_api::names::secrets;
 use guestcluster_api::requests::Request;
 use guestcluster_operator::guest::api::{Connection, DrainPreview, GuestApi};
-use guestcluster_pki::KUBECONFIG_KEY;
 use guestcluster_planner::facts::machines::recorded_pools;
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_runtime::apply::Writer;
-use guestcluster_runtime::kubeconfig;
-use k8s_openapi::api::core::v1::Secret;
-use kube::{Api, ResourceExt};
 
-use crate::connection::{interactive_client, server_error};
 use crate::follow::Guest;
+use crate::guests;
 use crate::output::{section, warn};
 
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -40,19 +35,8 @@ pub(super) async fn show(guest: &Guest, machine: &str, request: Request) {
 }
 
 async fn preview(guest: &Guest, machine: &str, has_successor: bool) -> Result<DrainPreview> {
-    let name = secrets::kubeconfig(&guest.cluster.name_any());
-    let namespace = guest.cluster.namespace().unwrap_or_default();
-    let secret = Api::<Secret>::namespaced(guest.client.clone(), &namespace)
-        .get(&name)
-        .await;
-    let data = secret
-        .map_err(server_error)?
-        .data
-        .and_then(|mut data| data.remove(KUBECONFIG_KEY));
-    let config = kubeconfig::config(&String::from_utf8(data.unwrap_or_default().0)?);
-    let config = config.map_err(|reason| anyhow!("Secret {name} cannot be used: {reason}"))?;
     let api = GuestApi {
-        connection: Connection::Client(interactive_client(config)?),
+        connection: Connection::Client(guests::connect(&guest.client, &guest.cluster).await?),
         calls: &Writer::new("kubectl-guestcluster", TIMEOUT),
     };
     let preview = api.preview_drain(machine, has_successor).await;

@@ -46,7 +46,7 @@ impl Command<'_> {
             original.get_metadata_opt(name).await?.is_none(),
             "GuestCluster {origin}/{name} still exists, and a copy would share its credentials"
         );
-        let manifest = manifest(&header, source.request, self.options.patch.as_ref())?;
+        let manifest = manifest(&header, source.request.clone(), self.options.patch.as_ref())?;
         let checked =
             dry_run::create(&self.client, &self.namespace, &manifest, Validation::Strict).await;
         let proposal = checked.context("the GuestCluster would be rejected")?;
@@ -65,6 +65,11 @@ impl Command<'_> {
             self.warning(&manifest).await
         );
         if self.confirm(&warning, &manifest)? {
+            let spec = match self.options.patch {
+                Some(_) => &proposal.cluster.spec,
+                None => &*saved.running,
+            };
+            self.upload(&source, spec).await?;
             self.create_dependencies(&header, &record::for_recreation(&saved, keeps_waiting))
                 .await?;
             Api::<GuestCluster>::namespaced(self.client.clone(), &self.namespace)
@@ -94,6 +99,9 @@ impl Command<'_> {
     }
 
     async fn header(&self, source: &Source) -> anyhow::Result<Header> {
+        if let Some(file) = &source.local {
+            return Ok(file.header.clone());
+        }
         let location = source
             .request
             .location
@@ -216,7 +224,7 @@ fn waiting_note(saved: &ResolvedGuest, keeps_waiting: bool) -> String {
     match saved.candidate() {
         None => String::new(),
         Some(_) if keeps_waiting => format!(
-            "The edit of {fields} was waiting, and waits again. To drop it, run kubectl guestcluster undo.\n"
+            "The edit of {fields} was waiting, and waits again. To drop it, run `kubectl guestcluster undo`.\n"
         ),
         Some(_) if *version == saved.running.version => {
             format!("The edit of {fields} was waiting, and applies to the new machines.\n")

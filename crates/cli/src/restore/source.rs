@@ -1,5 +1,7 @@
 //! Finds the data to restore.
 
+use std::path::Path;
+
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use guestcluster_api::backup::{
@@ -15,6 +17,7 @@ use kube::{Api, ResourceExt};
 
 use super::choice::{self, Candidate};
 use super::{Command, precaution};
+use crate::backup::upload::LocalFile;
 use crate::connection::list;
 
 /// A bucket to restore from, for backups that have no GuestClusterBackup.
@@ -61,6 +64,8 @@ pub(super) struct Source {
     /// The fields of the request that name the data.
     pub request: RestoreRequest,
     pub backup: Option<GuestClusterBackup>,
+    /// A file to upload before the request is made.
+    pub local: Option<LocalFile>,
     /// What is restored and what is lost.
     pub summary: String,
 }
@@ -73,6 +78,15 @@ impl Command<'_> {
             (
                 format!("etcd member {machine}"),
                 "Writes that had not reached this member".to_owned(),
+            )
+        } else if let Some(path) = self.local_path() {
+            let (file, key) = self.open(path, cluster).await?;
+            source.request.location = Some(file.location(&key));
+            source.request.sha256 = Some(file.sha256.clone());
+            let time = &source.local.insert(file).header.manifest.created_at;
+            (
+                path.display().to_string(),
+                format!("All changes to API objects since {time}"),
             )
         } else if let Some(location) = self.file(cluster).await? {
             let file = source.request.location.insert(location).file.clone();
@@ -156,6 +170,46 @@ impl Command<'_> {
         )
     }
 
+    /// No path in a destination starts with a dot or a slash.
+    fn local_path(&self) -> Option<&Path> {
+        let file = self
+            .options
+            .file
+            .as_ref()
+            .filter(|_| self.options.bucket.s3_endpoint.is_none())?;
+        Some(Path::new(file)).filter(|path| path.exists() || file.starts_with(['.', '/']))
+    }
+
+    /// Returns the file, and the name of the Secret that opens it.
+    async fn open(
+        &self,
+        path: &Path,
+        cluster: Option<&ResolvedGuest>,
+    ) -> anyhow::Result<(LocalFile, String)> {
+        ensure!(
+            !self.options.volumes,
+            "a downloaded file has no volume snapshots: use --backup"
+        );
+        let own = cluster.and_then(|cluster| Some(&cluster.running.backup.as_ref()?.key_secret));
+        let key = self
+            .options
+            .bucket
+            .key_secret
+            .as_ref()
+            .or(own)
+            .context("set --key-secret to the Secret with the backup's key")?;
+        let file = LocalFile::open(
+            path,
+            &Keys::parse(&value(&self.secret(key).await?, IDENTITY_KEY)?)?,
+        )?;
+        let name = &file.header.manifest.cluster;
+        ensure!(
+            *name == self.options.name,
+            "the file is a backup of {name}, and a guest cannot be renamed"
+        );
+        Ok((file, key.clone()))
+    }
+
     /// Returns the file that `--file` or the S3 flags select.
     async fn file(
         &self,
@@ -165,8 +219,7 @@ impl Command<'_> {
             (None, None) => return Ok(None),
             (None, Some(file)) => {
                 let policy = cluster.and_then(|cluster| cluster.running.backup.clone());
-                let policy =
-                    policy.context("--file needs --s3-endpoint, or a guest with spec.backup")?;
+                let policy = policy.with_context(|| format!("{file} does not exist here. A stored file needs --s3-endpoint, or a guest with spec.backup"))?;
                 return Ok(Some(BackupLocation {
                     destination: policy.destination,
                     key_secret: policy.key_secret,

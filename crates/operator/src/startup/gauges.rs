@@ -9,6 +9,7 @@ use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::labels;
 use guestcluster_api::spec::Profile;
 use guestcluster_planner::facts::inventory::{self, Objects};
+use guestcluster_planner::fleet::size::Size;
 use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::metrics::{Metrics, Sink};
 use guestcluster_runtime::queue::Queue;
@@ -31,6 +32,7 @@ pub fn register_gauges(
         maintenances(sink, &stores);
         totals(sink, &clusters);
         cluster_health(sink, &clusters);
+        sizes(sink, &clusters);
         machines(sink, &stores);
         upkeep::gauges(sink, &stores, &clusters);
         crate::controllers::backup::gauges::gauges(sink, &stores);
@@ -66,8 +68,7 @@ fn maintenances(sink: &mut Sink<'_>, stores: &Stores) {
 fn totals(sink: &mut Sink<'_>, clusters: &[Arc<ResolvedGuest>]) {
     let (mut by_ready, mut by_phase) = (BTreeMap::new(), BTreeMap::new());
     for cluster in clusters {
-        let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
-        let ready = conditions.find(|c| c.type_ == ConditionType::Ready.as_str());
+        let ready = cluster.condition(ConditionType::Ready);
         let reason = ready.map_or("", |condition| &condition.reason);
         let ready = ready.map_or("Unknown", |condition| &condition.status);
         *by_ready.entry(ready).or_insert(0.0) += 1.0;
@@ -160,6 +161,39 @@ fn cluster_health(sink: &mut Sink<'_>, clusters: &[Arc<ResolvedGuest>]) {
     );
 }
 
+#[allow(clippy::cast_precision_loss, reason = "exact up to 8 PiB")]
+fn sizes(sink: &mut Sink<'_>, clusters: &[Arc<ResolvedGuest>]) {
+    let mut gauge = |name, help, read: fn(Size) -> u64| {
+        for cluster in clusters {
+            let key = NamespacedName::of(cluster.as_ref());
+            let labels = [
+                ("tenant", cluster.tenant()),
+                ("namespace", &*key.namespace),
+                ("name", &*key.name),
+            ];
+            sink.gauge(name, help, &labels, read(Size::of(cluster)) as f64);
+        }
+    };
+    gauge(
+        "cluster_machines",
+        "Machines that a guest should have",
+        |size| size.machines,
+    );
+    gauge("cluster_cpus", "vCPUs of a guest's machines", |size| {
+        size.cpus
+    });
+    gauge(
+        "cluster_memory_bytes",
+        "Memory of a guest's machines",
+        |size| size.memory_bytes,
+    );
+    gauge(
+        "cluster_disk_bytes",
+        "Disks of a guest's machines",
+        |size| size.disk_bytes,
+    );
+}
+
 /// A hibernated guest bakes nothing, and resumes without an image.
 fn lacks_image(cluster: &ResolvedGuest) -> Option<f64> {
     let status = cluster.status.as_ref()?;
@@ -246,6 +280,7 @@ mod tests {
         metrics.collect(move |sink| {
             totals(sink, &clusters);
             cluster_health(sink, &clusters);
+            sizes(sink, &clusters);
         });
         let text = metrics.encode().unwrap();
         for series in [
@@ -254,6 +289,7 @@ mod tests {
             r#"t_cluster_info{namespace="n",name="a",version="",ready="Unknown",reason=""} 1"#,
             r#"t_node_image_missing{namespace="n",name="a"} 1"#,
             r#"t_machines{phase="Ready"} 2"#,
+            r#"t_cluster_cpus{tenant="n",namespace="n",name="a"} 12"#,
             r#"t_survives_host_loss{namespace="n",name="a"} 1"#,
             r#"t_colocated_control_planes{namespace="n",name="a"} 2"#,
         ] {

@@ -184,7 +184,7 @@ fn namespace(desired: &Desired, observed: &Observed) -> Option<PreflightIssue> {
         reason: Reason::NamespaceNotForGuests,
         message: format!(
             "Namespace {namespace} is not enabled for guest clusters, which need a dedicated \
-             namespace: run `kubectl label namespace {namespace} {}=true`",
+             namespace: an administrator must run `kubectl label namespace {namespace} {}=true`",
             labels::GUESTS_NAMESPACE
         ),
     })

@@ -271,8 +271,8 @@ fn report_unreachable_hosts(context: &Context<'_>, plan: &mut PlanBuilder) {
                 .to_owned()
         } else {
             format!(
-                "Its VMs may still be running. Recover the host or, if it is certainly powered \
-                 off, fence it: `kubectl taint node {host} \
+                "Its VMs may still be running. An administrator must recover the host or, if it is \
+                 certainly powered off, fence it: `kubectl taint node {host} \
                  {OUT_OF_SERVICE}=nodeshutdown:NoExecute`"
             )
         };
@@ -304,7 +304,7 @@ fn report_unmanaged(context: &Context<'_>, plan: &mut PlanBuilder) {
             &machine.name,
             Reason::HandedOver,
             format!(
-                "{0} is unmanaged. To let the operator manage it again, run `kubectl annotate vm \
+                "{0} is unmanaged. To let the operator manage it again, ask an administrator to run `kubectl annotate vm \
                  {0} -n {1} {2}-`",
                 machine.name,
                 context.desired.identity.namespace,

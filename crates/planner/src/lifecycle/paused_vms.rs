@@ -16,7 +16,7 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
             Some(Pause::User) => plan.block_on_user(
                 Reason::MachinePaused,
                 format!(
-                    "{name} was paused by a user: resume it with `virtctl unpause vm {name} -n {namespace}`"
+                    "{name} was paused by a user: ask an administrator to run `virtctl unpause vm {name} -n {namespace}`"
                 ),
             ),
             Some(Pause::StorageError) => {

@@ -185,7 +185,7 @@ fn report_stopped(context: &Context<'_>, plan: &mut PlanBuilder) {
         plan.block_on_user(
             Reason::StoppedByUser,
             format!(
-                "{name} was stopped by a user or the platform: start it with `virtctl start {name} -n {}`",
+                "{name} was stopped by a user or the platform: ask an administrator to run `virtctl start {name} -n {}`",
                 context.desired.identity.namespace
             ),
         );

@@ -47,7 +47,8 @@ pub fn remaining_subjects(binding: &ClusterRoleBinding, allowed: &Grants) -> Opt
     (kept.len() < all.len()).then_some(kept)
 }
 
-pub(crate) fn has_provider(control_plane: &ControlPlane) -> bool {
+/// Returns whether the API servers accept the tokens of an identity provider.
+pub fn has_provider(control_plane: &ControlPlane) -> bool {
     let is_set = |flag| control_plane.api_server.extra_args.contains_key(flag);
     control_plane.oidc.is_some() || PROVIDER_FLAGS.into_iter().any(is_set)
 }
@@ -97,7 +98,7 @@ pub(crate) fn has_held_provider_removal(cluster: &ResolvedGuest) -> bool {
     has_provider(&cluster.running.control_plane)
         && (cluster.candidate().is_some_and(lacks_provider)
             || (is_waiting(cluster)
-                && lacks_provider(&*cluster.requested)
+                && lacks_provider(&cluster.requested)
                 && !class_template(cluster).as_ref().is_some_and(sets_provider)))
 }
 

@@ -3,7 +3,7 @@
 pub mod proxy;
 
 use guestcluster_api::conditions::Reason;
-use k8s_openapi::jiff::SignedDuration;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 /// What a guest's plan and status need to know about its backups.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,6 +16,8 @@ pub struct BackupState {
     pub serves_upgrade: bool,
     /// A snapshot may be streaming.
     pub running: bool,
+    /// When the newest completed backup started.
+    pub last: Option<Timestamp>,
 }
 
 /// The longest that a task may take.

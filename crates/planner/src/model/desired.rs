@@ -271,7 +271,7 @@ impl Desired {
         identity.check_name(&mut errors);
 
         let desired = Self {
-            tenant: spec.tenant.clone().unwrap_or(identity.namespace.clone()),
+            tenant: cluster.tenant().to_owned(),
             identity,
             version: spec.version.clone(),
             image: spec.image.clone(),

@@ -4,12 +4,13 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use guestcluster_api::class::AppliedClass;
+use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::operations::{Mode, Signals};
 use guestcluster_api::requests::Request;
 use guestcluster_api::restore::Edit;
 use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
 use guestcluster_api::status::GuestClusterStatus;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use kube::Resource;
 use kube::core::object::HasStatus;
 use serde::Deserialize;
@@ -138,6 +139,22 @@ impl ResolvedGuest {
     /// Returns `status.class`.
     pub fn class(&self) -> Option<&AppliedClass> {
         self.status.as_ref()?.class.as_deref()
+    }
+
+    /// Returns the tenant in the labels of the guest's objects.
+    pub fn tenant(&self) -> &str {
+        let tenant = self
+            .running
+            .tenant
+            .as_ref()
+            .or(self.metadata.namespace.as_ref());
+        tenant.map_or("", String::as_str)
+    }
+
+    /// Returns a condition in status.
+    pub fn condition(&self, type_: ConditionType) -> Option<&Condition> {
+        let mut all = self.status.as_ref()?.conditions.iter();
+        all.find(|own| own.type_ == type_.as_str())
     }
 
     /// Returns whether the guest is protected from deletion.

@@ -19,8 +19,7 @@ use super::settled;
 
 /// Returns a guest that got its machines before its namespace had classes.
 fn classless() -> GuestCluster {
-    let mut guest = Site::new(&json!({})).create("g");
-    (guest.status, guest.spec.tenant) = (None, None);
+    let mut guest = Site::new(&json!({})).create_equal("g");
     guest.status = Some(settled(guest.clone()).status());
     guest
 }
@@ -183,6 +182,8 @@ fn restoring(site: &Site, patch: &Value) -> GuestCluster {
 #[case(json!({ "keySecret": "other" }), false)]
 #[case(json!({ "s3": null, "pvc": { "claimName": "other" } }), false)]
 #[case(json!({ "s3": null, "pvc": { "claimName": "used" }, "keySecret": "other" }), false)]
+#[case(json!({ "s3": null, "pvc": { "claimName": "g.upload-0123abcd" } }), true)]
+#[case(json!({ "s3": null, "pvc": { "claimName": "other.upload-0123abcd" } }), false)]
 fn restore_reads_only_allowed_or_used_locations(#[case] patch: Value, #[case] is_allowed: bool) {
     let site = Site::new(&json!({
         "template": { "backup": location(&json!({})) },

@@ -191,6 +191,39 @@ async fn vm_access_needs_its_role_and_is_audited() {
     std::fs::remove_file(log).unwrap();
 }
 
+#[tokio::test]
+#[ignore = "needs tools"]
+async fn viewer_reads_guests_and_no_secret() {
+    let cluster = Cluster::start(&[]).await;
+    cluster.install_chart("rbac.viewerRole=true").await;
+    cluster.kubectl(
+        "create rolebinding a -n tenant-a --clusterrole=guestcluster-viewer --user=viewer",
+    );
+    let aggregated = cluster
+        .kubectl("get clusterroles -l rbac.authorization.k8s.io/aggregate-to-view=true -o name");
+    assert!(aggregated.contains("/guestcluster-viewer"), "{aggregated}");
+    let (ours, body) = (
+        "/apis/guestcluster.dev/v1alpha1/namespaces/tenant-a",
+        json!({}),
+    );
+    for (method, path, expected) in [
+        ("GET", format!("{ours}/guestclusters"), "ok"),
+        ("GET", format!("{ours}/guestclusterbackups"), "ok"),
+        ("POST", format!("{ours}/guestclusterbackups"), "forbidden"),
+        ("DELETE", format!("{ours}/guestclusters/a"), "forbidden"),
+        (
+            "GET",
+            "/api/v1/namespaces/tenant-a/secrets".to_owned(),
+            "forbidden",
+        ),
+    ] {
+        eventually(expected, async || {
+            cluster.user("viewer").send(method, &path, &body).await
+        })
+        .await;
+    }
+}
+
 async fn wait_for_event(log: &str, path: &str) {
     eventually("ok", async || {
         let text = std::fs::read_to_string(log).unwrap();

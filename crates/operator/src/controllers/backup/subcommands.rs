@@ -13,8 +13,8 @@ use guestcluster_api::restore::{KEY_DIGESTS, READY_PORT, SNAPSHOT_PORT, Snapshot
 use guestcluster_backup::archive::{Header, Manifest, RESOURCES};
 use guestcluster_backup::etcd::Tls;
 use guestcluster_backup::task::{self, Source};
-use guestcluster_backup::{Keys, Store, earlier, rehearsal, restore};
-use guestcluster_planner::features::backup::pod::DOWNLOAD_PORT;
+use guestcluster_backup::{Keys, Store, earlier, rehearsal, restore, transfer};
+use guestcluster_planner::features::backup::pod::TRANSFER_PORT;
 use guestcluster_runtime::clock::now;
 use serde::de::DeserializeOwned;
 
@@ -41,6 +41,16 @@ pub enum Command {
     /// Serve a backup's encrypted file once.
     #[command(hide = true)]
     BackupDownload(KnownFile),
+    /// Store an encrypted file that the plugin sends.
+    #[command(hide = true)]
+    BackupUpload {
+        /// Where to store it.
+        #[command(flatten)]
+        file: KnownFile,
+        /// Its size in bytes.
+        #[arg(long)]
+        size: u64,
+    },
     /// Copy a file, in an image that has no `cp`.
     #[command(hide = true)]
     Copy {
@@ -157,12 +167,27 @@ fn execute(command: Command) -> anyhow::Result<String> {
         }
         Command::BackupDownload(KnownFile { file, sha256 }) => {
             let content = file.store()?.get(&file.location.file)?;
-            let listener = TcpListener::bind((Ipv6Addr::UNSPECIFIED, DOWNLOAD_PORT))
-                .or_else(|_| TcpListener::bind((Ipv4Addr::UNSPECIFIED, DOWNLOAD_PORT)))?;
-            task::serve_once(&listener, &sha256, content)?;
+            transfer::serve_once(&listen()?, &sha256, content)?;
             Ok("Sent the file".to_owned())
         }
+        Command::BackupUpload {
+            file: KnownFile { file, sha256 },
+            size,
+        } => {
+            transfer::receive(
+                &listen()?,
+                (&sha256, size),
+                &file.store()?,
+                &file.location.file,
+            )?;
+            Ok("Stored the file".to_owned())
+        }
     }
+}
+
+fn listen() -> std::io::Result<TcpListener> {
+    TcpListener::bind((Ipv6Addr::UNSPECIFIED, TRANSFER_PORT))
+        .or_else(|_| TcpListener::bind((Ipv4Addr::UNSPECIFIED, TRANSFER_PORT)))
 }
 
 fn serve_snapshot(task: &SnapshotTask) -> anyhow::Result<String> {

@@ -55,13 +55,13 @@ pub fn state(
         message,
         serves_upgrade,
         running,
+        last: history.completed().next().map(|entry| entry.started),
     })
 }
 
 /// Returns a reported problem that the storage may have caused, so that it survives a restart.
 fn last_problem(cluster: &ResolvedGuest) -> Option<(Reason, String)> {
-    let mut conditions = cluster.status.as_ref()?.conditions.iter();
-    let last = conditions.find(|c| c.type_ == ConditionType::BackupHealthy.as_str())?;
+    let last = cluster.condition(ConditionType::BackupHealthy)?;
     let mut reasons = [Reason::BackupFailed, Reason::Pending].into_iter();
     let reason = reasons.find(|reason| reason.as_str() == last.reason)?;
     Some((reason, last.message.clone()))

@@ -13,14 +13,33 @@ use crate::manifests::backup_pod::{
     MAIN, base, container, etcd_image, mount, mount_destination, secret,
 };
 
-/// The port on which a download Pod serves its file.
-pub const DOWNLOAD_PORT: u16 = 8080;
+/// The port on which a Pod serves or receives a file for the plugin.
+pub const TRANSFER_PORT: u16 = 8080;
 const SCRATCH_CLIENT_URL: &str = "http://127.0.0.1:2379";
 const SCRATCH_PEER_URL: &str = "http://127.0.0.1:2380";
 
 /// Returns the flag that passes a location to a subcommand.
 pub(crate) fn location_arg(location: &BackupLocation) -> String {
     format!("--location={}", json!(location))
+}
+
+/// Renders a Pod that stores a file from the plugin.
+pub fn upload(
+    namespace: &str,
+    image: &str,
+    location: &BackupLocation,
+    (sha256, size): (&str, u64),
+) -> Value {
+    let args = [
+        "backup-upload".to_owned(),
+        location_arg(location),
+        format!("--sha256={sha256}"),
+        format!("--size={size}"),
+    ];
+    let mut pod = base(namespace, "", image, &args, None);
+    mount_destination(&mut pod, &location.destination);
+    pod["metadata"]["generateName"] = json!("backup-upload-");
+    pod
 }
 
 /// Renders the Pods of one backup.

@@ -7,6 +7,7 @@ use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_capacity::Quantity;
 
 use super::{Admission, Checked, tenant_of};
+use crate::fleet::size::Size;
 use crate::model::autoscaling;
 use crate::model::resolved::ResolvedGuest;
 use crate::model::revision::halves::{grown, join};
@@ -14,17 +15,8 @@ use crate::model::window::can_close;
 
 /// Returns the number of guests, vCPUs and bytes of memory that a spec can grow to.
 fn usage(spec: &GuestClusterSpec, status: Option<&GuestClusterStatus>) -> [Quantity; 3] {
-    let count = |number: i32| u64::try_from(number).unwrap_or_default();
-    let (mut cpu, mut memory) = (Quantity::default(), Quantity::default());
-    let most = |pool| autoscaling::most_replicas(pool, status).cast_signed();
-    let workers = spec.workers.iter().map(|pool| (&pool.machine, most(pool)));
-    for (machine, replicas) in
-        workers.chain([(&spec.control_plane.machine, spec.control_plane.replicas)])
-    {
-        cpu += Quantity::units(count(machine.cpu)) * count(replicas);
-        memory += machine.memory.parse::<Quantity>().unwrap_or_default() * count(replicas);
-    }
-    [Quantity::units(1), cpu, memory]
+    let size = Size::with_pools(spec, |pool| autoscaling::most_replicas(pool, status));
+    [1, size.cpus, size.memory_bytes].map(Quantity::units)
 }
 
 /// Rejects only growth, so that a tenant above a lowered quota can still edit and shrink guests.

@@ -6,10 +6,12 @@ use std::sync::Arc;
 
 use guestcluster_api::backup::{BackupLocation, Destination, GuestClusterBackup};
 use guestcluster_api::class::{AppliedClass, GuestClusterClassSpec};
+use guestcluster_api::names;
 use guestcluster_api::operations::Mode;
 use guestcluster_api::restore::{RestorePhase, RestoreStatus};
 use guestcluster_api::spec::GuestClusterSpec;
 use guestcluster_api::status::GuestClusterStatus;
+use kube::ResourceExt;
 use serde_json::json;
 
 use super::merge;
@@ -35,8 +37,13 @@ pub fn refuse_restore(
         .unwrap_or(&cluster.running)
         .backup
         .as_ref();
+    // A tenant cannot create a PVC.
+    let mut claims = location.destination.pvc.iter();
+    let is_uploaded =
+        claims.any(|pvc| names::is_upload_claim(&cluster.name_any(), &pvc.claim_name));
     if policy.is_some_and(|policy| is_named(&policy.destination, &policy.key_secret))
         || may_override(class, location)
+        || is_uploaded
     {
         return None;
     }

@@ -133,8 +133,8 @@ pub(super) fn tenant_cap_exceeded(facts: &Facts<'_>) -> Option<Verdict> {
     Some(no(
         Reason::TenantCapExceeded,
         format!(
-            "maxPerHost allows {} of tenant {} per host, but {all}: add hosts and move machines \
-             with `kubectl delete vmi`, or raise maxPerHost",
+            "maxPerHost allows {} of tenant {} per host, but {all}: raise maxPerHost, or ask an \
+             administrator to add hosts and move machines with `kubectl delete vmi`",
             pluralize(first.cap, "machine"),
             facts.desired.tenant
         ),

@@ -70,7 +70,7 @@ impl Restore<'_> {
             None => format!("waiting for {name} to stop"),
             Some(host) => format!(
                 "{name} may still be running on unreachable host {host}. If the host is certainly \
-                 powered off, fence it: `kubectl taint node {host} \
+                 powered off, ask an administrator to fence it: `kubectl taint node {host} \
                  {OUT_OF_SERVICE}=nodeshutdown:NoExecute`"
             ),
         });
