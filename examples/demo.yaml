@@ -20,5 +20,3 @@ spec:
       machine:
         cpu: 2
         memory: 4Gi
-  loadBalancers:
-    enabled: true

@@ -842,6 +842,7 @@ spec:
                         minimum: 0.0
                         type: integer
                       encryptionAtRest:
+                        nullable: true
                         type: boolean
                       endpoint:
                         properties:
@@ -1401,7 +1402,6 @@ spec:
                             type: string
                           groupsPrefix:
                             maxLength: 253
-                            minLength: 1
                             nullable: true
                             type: string
                           issuerURL:
@@ -1547,6 +1547,7 @@ spec:
                   loadBalancers:
                     properties:
                       enabled:
+                        nullable: true
                         type: boolean
                       fixedAddresses:
                         type: boolean
@@ -1610,6 +1611,7 @@ spec:
                     enum:
                     - Report
                     - Enforce
+                    nullable: true
                     type: string
                   network:
                     properties:

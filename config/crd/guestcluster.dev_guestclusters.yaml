@@ -520,7 +520,8 @@ spec:
                     minimum: 0.0
                     type: integer
                   encryptionAtRest:
-                    description: "Encrypt the guest's Secrets in etcd with a generated key, which is stored in the Secret\n`<cluster>-encryption`. Immutable."
+                    description: "Encrypt the guest's Secrets in etcd with a generated key, which is stored in the Secret\n`<cluster>-encryption`. Immutable. Default: true if `status.defaults` says so, as for a new guest."
+                    nullable: true
                     type: boolean
                   endpoint:
                     default:
@@ -1230,9 +1231,8 @@ spec:
                         nullable: true
                         type: string
                       groupsPrefix:
-                        description: Prefix of group names.
+                        description: "Prefix of group names. Without one, the provider can make a user an administrator. Default:\n`oidc:` if `status.defaults` says so, as for a new guest. The empty string means none."
                         maxLength: 253
-                        minLength: 1
                         nullable: true
                         type: string
                       issuerURL:
@@ -1358,8 +1358,6 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: "encryptionAtRest is immutable, because API servers without the key could not read Secrets during the rollout: create a new cluster. To keep the guest's data, see \"Change an immutable field\" in docs/disaster-recovery.md"
-                  rule: (has(self.encryptionAtRest) && self.encryptionAtRest) == (has(oldSelf.encryptionAtRest) && oldSelf.encryptionAtRest)
                 - message: "audit-policy-file conflicts with audit: remove it from apiServer.extraArgs"
                   rule: "!(has(self.audit) && has(self.apiServer.extraArgs) && 'audit-policy-file' in self.apiServer.extraArgs)"
                 - message: "audit-webhook-config-file conflicts with auditWebhook: remove it from apiServer.extraArgs"
@@ -1543,8 +1541,8 @@ spec:
                 description: Addresses for the guest's Services of type LoadBalancer.
                 properties:
                   enabled:
-                    default: false
-                    description: "Mirror each such Service to the infrastructure cluster, whose load balancer assigns the\naddress. Turning this off releases the addresses."
+                    description: "Mirror each such Service to the infrastructure cluster, whose load balancer assigns the\naddress. Turning this off releases the addresses. Default: true if `status.defaults` says so, as\nfor a new guest."
+                    nullable: true
                     type: boolean
                   fixedAddresses:
                     description: "Give a Service the address in its `spec.loadBalancerIP`. The namespace's annotation\n`guestcluster.dev/load-balancer-addresses` must list it."
@@ -1619,10 +1617,11 @@ spec:
                       rule: size(self) > 16 || self.all(x, !x.schedule.matches('(?i) (30([-,]31)? +(0?2|FEB)|31 +(0?[2469]|11|FEB|APR|JUN|SEP|NOV)(,(0?[2469]|11|FEB|APR|JUN|SEP|NOV))*) +[*?]$'))
                 type: object
               maxPerHostPolicy:
-                description: "`Report` (the default): violations of `maxPerHost` appear in `PlacementHealthy`. `Enforce`:\nthe scheduler also keeps this guest's machines off hosts that have reached the lowest\n`maxPerHost` of its pools. With `Enforce`, a change of either replaces all machines."
+                description: "`Report`: violations of `maxPerHost` appear in `PlacementHealthy`. `Enforce`: the scheduler also keeps\nthis guest's machines off hosts that have reached the lowest `maxPerHost` of its pools, and a change\nof either replaces all machines. Default: `Enforce` if `status.defaults` says so, as for a new guest."
                 enum:
                 - Report
                 - Enforce
+                nullable: true
                 type: string
               network:
                 default:
@@ -3274,8 +3273,6 @@ spec:
               rule: "!(has(self.credentials) && has(self.credentials.rotation)) || self.credentials.rotation.step != 'Drop' || (has(oldSelf.credentials) && has(oldSelf.credentials.rotation) && (self.credentials.rotation.generation < oldSelf.credentials.rotation.generation || (self.credentials.rotation.generation == oldSelf.credentials.rotation.generation && oldSelf.credentials.rotation.step != 'Trust')))"
             - message: "security.serviceAccountIssuer is immutable, because a change would end every token: create a new cluster. If a class had set it, add classRef again, and set it in the edit that removes classRef. To keep the guest's data, see \"Change an immutable field\" in docs/disaster-recovery.md"
               rule: "has(self.classRef) || has(oldSelf.classRef) || (has(self.security) && has(self.security.serviceAccountIssuer) ? self.security.serviceAccountIssuer : '') == (has(oldSelf.security) && has(oldSelf.security.serviceAccountIssuer) ? oldSelf.security.serviceAccountIssuer : '')"
-            - message: "security.hardened includes encryption at rest, which is immutable: keep its value, or create a new cluster. The plugin's create leaves it out with --no-hardening. If a class had set it, add classRef again, and set it in the edit that removes classRef. To keep the guest's data, see \"Change an immutable field\" in docs/disaster-recovery.md"
-              rule: has(self.classRef) || has(oldSelf.classRef) || ((has(self.controlPlane.encryptionAtRest) && self.controlPlane.encryptionAtRest) || (has(self.security) && has(self.security.hardened) && self.security.hardened)) == ((has(self.controlPlane.encryptionAtRest) && self.controlPlane.encryptionAtRest) || (has(oldSelf.security) && has(oldSelf.security.hardened) && oldSelf.security.hardened))
             - message: "security.groupBindings needs the users' groups: set controlPlane.oidc.groupsClaim"
               rule: has(self.classRef) || !has(self.security) || !has(self.security.groupBindings) || size(self.security.groupBindings) == 0 || !has(self.controlPlane.oidc) || has(self.controlPlane.oidc.groupsClaim)
             - message: "controlPlane.auditWebhook needs an audit policy: set controlPlane.audit"
@@ -3762,6 +3759,13 @@ spec:
                 description: "The default images of flannel, the policy engine and the CSI driver as of the guest's last\nrollout. A component that is not listed has its first default."
                 maxProperties: 10000
                 type: object
+              defaults:
+                description: "The values that fields take if neither the spec nor its class sets them, as `PATH=VALUE`. They\nare recorded before the first machine. A guest from release 0.3.0 or from Cluster API has none."
+                items:
+                  maxLength: 32768
+                  type: string
+                maxItems: 64
+                type: array
               endpoint:
                 description: "`host:port` of the guest's API."
                 maxLength: 32768
@@ -4479,6 +4483,12 @@ spec:
         - fieldPath: .spec.network
           message: "podCIDR, serviceCIDR and overlayPort are immutable once the guest has a machine, because certificates and Nodes depend on them: create a new cluster"
           rule: "((has(self.spec.network.overlayPort) ? has(oldSelf.spec.network.overlayPort) && self.spec.network.overlayPort == oldSelf.spec.network.overlayPort : !has(oldSelf.spec.network.overlayPort)) && (has(self.spec.network.podCIDR) ? has(oldSelf.spec.network.podCIDR) && self.spec.network.podCIDR == oldSelf.spec.network.podCIDR : !has(oldSelf.spec.network.podCIDR)) && (has(self.spec.network.serviceCIDR) ? has(oldSelf.spec.network.serviceCIDR) && self.spec.network.serviceCIDR == oldSelf.spec.network.serviceCIDR : !has(oldSelf.spec.network.serviceCIDR))) || !has(oldSelf.status) || (!oldSelf.status.initialised && !has(oldSelf.status.originalUID) && !has(oldSelf.status.restore) && size(oldSelf.status.controlPlane.machines) == 0 && oldSelf.status.workers.all(w, size(w.machines) == 0))"
+        - fieldPath: .spec.controlPlane
+          message: "encryptionAtRest is immutable, because API servers without the key could not read Secrets during the rollout: create a new cluster. To keep the guest's data, see \"Change an immutable field\" in docs/disaster-recovery.md"
+          rule: "(has(self.spec.controlPlane.encryptionAtRest) ? self.spec.controlPlane.encryptionAtRest : has(oldSelf.status) && has(oldSelf.status.defaults) && 'controlPlane.encryptionAtRest=true' in oldSelf.status.defaults) == (has(oldSelf.spec.controlPlane.encryptionAtRest) ? oldSelf.spec.controlPlane.encryptionAtRest : has(oldSelf.status) && has(oldSelf.status.defaults) && 'controlPlane.encryptionAtRest=true' in oldSelf.status.defaults)"
+        - fieldPath: .spec
+          message: "security.hardened includes encryption at rest, which is immutable: keep its value, or create a new cluster. The plugin's create leaves it out with --no-hardening. If a class had set it, add classRef again, and set it in the edit that removes classRef. To keep the guest's data, see \"Change an immutable field\" in docs/disaster-recovery.md"
+          rule: "has(self.spec.classRef) || has(oldSelf.spec.classRef) || ((has(self.spec.controlPlane.encryptionAtRest) ? self.spec.controlPlane.encryptionAtRest : has(oldSelf.status) && has(oldSelf.status.defaults) && 'controlPlane.encryptionAtRest=true' in oldSelf.status.defaults) || (has(self.spec.security) && has(self.spec.security.hardened) && self.spec.security.hardened)) == ((has(oldSelf.spec.controlPlane.encryptionAtRest) ? oldSelf.spec.controlPlane.encryptionAtRest : has(oldSelf.status) && has(oldSelf.status.defaults) && 'controlPlane.encryptionAtRest=true' in oldSelf.status.defaults) || (has(oldSelf.spec.security) && has(oldSelf.spec.security.hardened) && oldSelf.spec.security.hardened))"
         - message: "the name is used in hostnames: it must have at most 30 lowercase letters, digits or '-', start with a letter and end with a letter or digit"
           rule: self.metadata.name.size() <= 30 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
     served: true

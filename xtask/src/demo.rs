@@ -184,8 +184,7 @@ fn apply(project: &Project, options: &Options, infra: &Infra) -> Result<()> {
         .root()
         .join(file.unwrap_or("examples/demo.yaml".as_ref()));
     let text = if options.kubevirt {
-        let mut spec = real_hosts::guest_spec(infra)?;
-        spec["loadBalancers"] = json!({"enabled": true});
+        let spec = real_hosts::guest_spec(infra)?;
         let guest = json!({
             "apiVersion": "guestcluster.dev/v1alpha1", "kind": "GuestCluster",
             "metadata": {"name": CLUSTER, "namespace": NAMESPACE}, "spec": spec,
@@ -327,8 +326,8 @@ fn kubectl_in_guest(infra: &Infra) -> Command {
 fn fetch_page(project: &Project, infra: &Infra) -> Result<()> {
     const ADDRESS: &str = "jsonpath={.status.loadBalancer.ingress[0].ip}";
     let enabled = ["get", "-o", "jsonpath={.spec.loadBalancers.enabled}"];
-    if process::output(&mut kubectl_guest_cluster(infra, &enabled))?.trim() != "true" {
-        println!("Skipped: the guest does not set spec.loadBalancers.enabled");
+    if process::output(&mut kubectl_guest_cluster(infra, &enabled))?.trim() == "false" {
+        println!("Skipped: the guest has turned off spec.loadBalancers.enabled");
         return Ok(());
     }
     let manifest = std::fs::read_to_string(project.path("examples/apps/hello.yaml"))?;

@@ -31,6 +31,7 @@
 - workers[].image.pvc
 - workers[].image.registry
 - workers[].machine
+- workers[].maxPerHost
 - workers[].name
 - workers[].node
 - workers[].placement

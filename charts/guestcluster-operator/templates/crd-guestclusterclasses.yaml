@@ -844,6 +844,7 @@ spec:
                         minimum: 0.0
                         type: integer
                       encryptionAtRest:
+                        nullable: true
                         type: boolean
                       endpoint:
                         properties:
@@ -1403,7 +1404,6 @@ spec:
                             type: string
                           groupsPrefix:
                             maxLength: 253
-                            minLength: 1
                             nullable: true
                             type: string
                           issuerURL:
@@ -1549,6 +1549,7 @@ spec:
                   loadBalancers:
                     properties:
                       enabled:
+                        nullable: true
                         type: boolean
                       fixedAddresses:
                         type: boolean
@@ -1612,6 +1613,7 @@ spec:
                     enum:
                     - Report
                     - Enforce
+                    nullable: true
                     type: string
                   network:
                     properties:

@@ -31,8 +31,12 @@ optional.ofNonZeroValue({{ replace "." ".?" . }}.orValue(dyn('')))
   key == 'cpu' ? dyn(int(value)) : key == 'memory' ? dyn(quantity(value)) : !key.contains('Disk') ? value :
   dyn((key == 'dataDisks' ? value : dyn([value])).transformMapEntry(i, disk, {disk.?name.orValue(''):
   disk.transformMap(k, v, k == 'size' ? dyn(quantity(v)) : v)})))` }}
-{{- $_ := set $inputs "spec.maxPerHostPolicy" `spec.?maxPerHostPolicy.orValue('') != 'Enforce' ? 1000 :
+{{- $_ := unset $inputs "maxPerHost" }}
+{{- $_ := set $inputs "spec.maxPerHostPolicy" `spec.?maxPerHostPolicy.orValue(
+  'maxPerHostPolicy=Enforce' in variables.status.?defaults.orValue([]) ? 'Enforce' : '') != 'Enforce' ? 1000 :
   (spec.workers.map(w, has(w.maxPerHost) && w.maxPerHost != null, int(w.maxPerHost)) + [1000]).min()` }}
+{{- $_ := set $inputs "oidc" `pool.?oidc.orValue({}).transformMap(key, value, value != null && (key != 'groupsPrefix' ||
+  value != ('controlPlane.oidc.groupsPrefix=oidc:' in variables.status.?defaults.orValue([]) ? 'oidc:' : '')), value)` }}
 {{- $_ := set $inputs "spec.security.kubeletCertificates" (printf `%s
   .or(%s.optMap(on, dyn('Verified'))).optMap(mode, name == 'cp' ? mode : dyn(''))`
   (get $inputs "spec.security.kubeletCertificates") (get $inputs "spec.security.hardened")) }}

@@ -4,6 +4,7 @@ pub mod autoscaler;
 pub mod backup;
 pub mod class;
 pub mod conditions;
+pub mod defaults;
 pub mod host_maintenance;
 pub mod labels;
 pub mod limits;

@@ -1,7 +1,7 @@
 //! The GuestCluster spec.
 //!
-//! The schema and CEL rules reject invalid specs at admission. Defaults live in the schema, so they
-//! are stored with the object and a newer operator's defaults do not affect existing clusters.
+//! The schema and CEL rules reject invalid specs at admission. Defaults are stored with the object,
+//! through the schema or in `status.defaults`, so a newer operator's do not affect existing clusters.
 
 #![allow(
     dead_code,
@@ -88,6 +88,8 @@ pub use volumes::{GuestStorageClass, Volumes};
     validation = crate::updates::fixed_by_first_machine("network",
         "podCIDR, serviceCIDR and overlayPort are immutable once the guest has a machine, because \
          certificates and Nodes depend on them: create a new cluster"),
+    validation = security::same_encryption(),
+    validation = security::same_encryption_with_hardening(),
     validation = Rule::new("self.metadata.name.size() <= 30 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
         .message("the name is used in hostnames: it must have at most 30 lowercase letters, digits or \
              '-', start with a letter and end with a letter or digit"),
@@ -99,7 +101,6 @@ pub use volumes::{GuestStorageClass, Volumes};
          profile: Production"))]
 #[x_kube(validation = credentials::no_skipped_step())]
 #[x_kube(validation = security::same_issuer())]
-#[x_kube(validation = security::same_encryption())]
 #[x_kube(validation = security::has_groups_claim())]
 #[x_kube(validation = security::has_audit_policy())]
 #[serde(rename_all = "camelCase", remote = "Self")]
@@ -230,11 +231,9 @@ pub struct GuestClusterSpec {
     #[serde(default)]
     pub capacity_scope: CapacityScope,
 
-    /// `Report` (the default): violations of `maxPerHost` appear in `PlacementHealthy`. `Enforce`:
-    /// the scheduler also keeps this guest's machines off hosts that have reached the lowest
-    /// `maxPerHost` of its pools. With `Enforce`, a change of either replaces all machines.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub max_per_host_policy: MaxPerHostPolicy,
+    /// Whether `maxPerHost` constrains the scheduler.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_per_host_policy: Option<MaxPerHostPolicy>,
 
     /// Automatic correction of placement problems.
     #[serde(default)]
@@ -264,7 +263,7 @@ pub struct GuestClusterSpec {
 impl GuestClusterSpec {
     /// Returns whether the guest's Secrets are encrypted in etcd.
     pub const fn encrypts_at_rest(&self) -> bool {
-        self.control_plane.encryption_at_rest || self.security.hardened
+        self.control_plane.encrypts() || self.security.hardened
     }
 
     /// Returns `image`, and those of the pools.
@@ -391,11 +390,19 @@ pub struct WorkerPool {
 #[serde(rename_all = "camelCase")]
 pub struct LoadBalancers {
     /// Mirror each such Service to the infrastructure cluster, whose load balancer assigns the
-    /// address. Turning this off releases the addresses.
-    #[serde(default)]
-    pub enabled: bool,
+    /// address. Turning this off releases the addresses. Default: true if `status.defaults` says so, as
+    /// for a new guest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub enabled: Option<bool>,
     /// Give a Service the address in its `spec.loadBalancerIP`. The namespace's annotation
     /// `guestcluster.dev/load-balancer-addresses` must list it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub fixed_addresses: bool,
+}
+
+impl LoadBalancers {
+    /// Returns whether Services are mirrored.
+    pub const fn is_enabled(&self) -> bool {
+        matches!(self.enabled, Some(true))
+    }
 }

@@ -98,6 +98,11 @@ pub struct GuestClusterStatus {
     /// `4096Mi` to `4Gi` replaces no machine.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub template_aliases: BTreeMap<String, String>,
+    /// The values that fields take if neither the spec nor its class sets them, as `PATH=VALUE`. They
+    /// are recorded before the first machine. A guest from release 0.3.0 or from Cluster API has none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    pub defaults: Vec<String>,
     /// The default images of flannel, the policy engine and the CSI driver as of the guest's last
     /// rollout. A component that is not listed has its first default.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

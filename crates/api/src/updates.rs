@@ -159,7 +159,6 @@ const POLICY: &[&str] = &[
     "volumes.snapshots",
     "volumes.storageClasses",
     "workers[].drainTimeoutSeconds",
-    "workers[].maxPerHost",
     "workers[].rollout",
 ];
 
@@ -196,6 +195,7 @@ const ROLLOUT: &[&str] = &[
     "workers[].image.pvc",
     "workers[].image.registry",
     "workers[].machine",
+    "workers[].maxPerHost",
     "workers[].name",
     "workers[].node",
     "workers[].placement",

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 
 use crate::archive::{self, Header, SNAPSHOT};
 use crate::etcd::Member;
+use crate::restore::{saved_cluster, saved_spec};
 use crate::{Error, Keys, failed, read_text};
 
 const EXPECTED: &str = "expected.json";
@@ -50,8 +51,8 @@ fn saved_ca(header: &Header) -> Result<String, Error> {
             .object(kind, name)
             .ok_or_else(|| Error::Damaged(format!("{kind} {name} is missing")))
     };
-    let spec = &find("GuestCluster", name)?["spec"];
-    if spec["controlPlane"]["encryptionAtRest"] == true || spec["security"]["hardened"] == true {
+    find("GuestCluster", name)?;
+    if saved_cluster(header).is_ok_and(|saved| saved_spec(&saved).encrypts_at_rest()) {
         find("Secret", &secrets::encryption(name))?;
     }
     for secret in [secrets::etcd, secrets::proxy, secrets::service_account] {

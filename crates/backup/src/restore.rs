@@ -60,7 +60,7 @@ pub fn saved_cluster(header: &Header) -> Result<GuestCluster, Error> {
 }
 
 /// Returns the effective spec in a backup.
-fn saved_spec(saved: &GuestCluster) -> Cow<'_, GuestClusterSpec> {
+pub(crate) fn saved_spec(saved: &GuestCluster) -> Cow<'_, GuestClusterSpec> {
     saved.effective_spec().unwrap_or(Cow::Borrowed(&saved.spec))
 }
 

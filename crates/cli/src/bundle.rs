@@ -51,7 +51,7 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
     ensure!(!path.exists(), "{shown} exists: choose another --file");
     let (client, default_namespace) = connection.open().await?;
     let namespace = options.namespace.as_ref().unwrap_or(&default_namespace);
-    let files = collect::files(&client, namespace, &options.name).await?;
+    let files = Box::pin(collect::files(&client, namespace, &options.name)).await?;
     let save = || -> Result<()> {
         let file = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(Path::new(".")))?;
         archive(&file, &stem, &files)?;

@@ -16,7 +16,7 @@ use crate::{manifests, output};
 /// Print a GuestCluster manifest.
 ///
 /// Needs no cluster and creates nothing: pipe the result to `kubectl apply -f -`. The manifest is
-/// validated against the CRD, and omits what you leave at its default.
+/// validated against the CRD. It has only what your flags set, and `security.hardened`.
 ///
 /// Without --class or --no-hardening, it looks for a guest of that name for up to three seconds. If
 /// there is one, the manifest keeps its hardened, networkPolicies, kubeletCertificates,
@@ -71,13 +71,19 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
     if options.class.is_none() {
         Desired::parse(&cluster, &Settings::default())?;
     }
-    if options.security.hardens(&manifest["spec"])
-        && let Some(guest) =
-            existing::read(connection, options.namespace.as_deref(), &options.new_name).await
+    if !options.security.hardens(&manifest["spec"]) {
+        return options.output.print(&manifest);
+    }
+    if let Some(guest) =
+        existing::read(connection, options.namespace.as_deref(), &options.new_name).await
     {
         eprintln!("note: {}", security::keep(&guest, &mut manifest["spec"]));
         prune(&mut manifest);
         existing::show_cost(connection, guest, manifest.clone()).await;
+    } else {
+        eprintln!(
+            "note: unlike a default guest, this one is hardened, and refuses privileged Pods. To leave that out, add --no-hardening"
+        );
     }
     options.output.print(&manifest)
 }

@@ -58,11 +58,8 @@ pub async fn read(client: &kube::Client, namespace: &str, name: &str) -> Result<
     )?;
     let status = cluster.status.clone().unwrap_or_default();
     let views = machines(&desired, &observed, &status, now());
-    Ok(Report::new(
-        &desired,
-        &status,
-        &views,
-        hosts.as_deref(),
-        notes,
-    ))
+    Ok(Report {
+        defaults: cluster.defaults_in_force(),
+        ..Report::new(&desired, &status, &views, hosts.as_deref(), notes)
+    })
 }

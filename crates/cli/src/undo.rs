@@ -102,6 +102,10 @@ fn target(
         "the spec has the edit of a restore: revert it with restore --cancel"
     );
     let has_class = guest.requested.class_ref.is_some();
+    let as_written = |mut spec| {
+        guest.defaults().omit(&mut spec, &guest.requested);
+        spec
+    };
     // A recreated guest has no stored revision until its control plane runs.
     if let Some(running) = guest
         .revision()
@@ -109,14 +113,14 @@ fn target(
     {
         return Ok((
             "the running revision".to_owned(),
-            join(&guest.requested, running),
+            join(&guest.requested, &as_written(running.as_ref().clone())),
         ));
     }
     let written = |own: &Revision| {
         own.content
             .requested
             .clone()
-            .unwrap_or_else(|| own.content.spec.clone())
+            .unwrap_or_else(|| as_written(own.content.spec.clone()))
     };
     let current = machines(&guest.requested);
     let mut newest_first = revisions.iter().rev();

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use guestcluster_api::conditions::Reason;
+use guestcluster_api::defaults::Defaults;
 use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
 use guestcluster_api::updates::Effect;
 use guestcluster_envtest::{Server, tools};
@@ -81,7 +82,8 @@ async fn check(api: &Api<DynamicObject>, field: &Field) -> Result<()> {
     if let Ok(unset) = &unset {
         edits.extend([("set", unset, &first), ("remove", &first, unset)]);
     }
-    edits.retain(|(_, before, after)| spec(before) != spec(after));
+    let filled = |object| Defaults::for_new_guest(&spec(object)).filled(&spec(object));
+    edits.retain(|(_, before, after)| filled(before) != filled(after));
     ensure!(!edits.is_empty(), "the samples are equal");
     for (verb, before, after) in edits {
         let edited = before.clone().data(after.data.clone());
@@ -112,7 +114,9 @@ async fn create(api: &Api<DynamicObject>, spec: &Value) -> Result<DynamicObject>
         .create(&PostParams::default(), &object)
         .await?
         .name_any();
-    let running = Patch::Merge(json!({ "status": { "initialised": true } }));
+    let running = Patch::Merge(
+        json!({ "status": { "initialised": true, "defaults": Defaults::named(|_| true).entries() } }),
+    );
     Ok(api
         .patch_status(&name, &PatchParams::default(), &running)
         .await?)

@@ -4,6 +4,7 @@ pub(crate) mod addresses;
 pub(crate) mod boot_record;
 mod builder;
 pub(crate) mod cleanup;
+mod defaults;
 pub(crate) mod deletion;
 pub(crate) mod disruption;
 pub(crate) mod failover;

@@ -3,6 +3,7 @@
 pub mod class;
 mod conditions;
 
+use guestcluster_api::defaults::Defaults;
 use guestcluster_api::labels::Role;
 use guestcluster_api::names;
 use guestcluster_api::operations::{Activity, Mode};
@@ -79,6 +80,7 @@ pub fn status(
         node_image_time: baking::choice::oldest_in_use(observed).map(Time),
         enforced: drift::enforced(observed, previous),
         template_aliases: manifests::template_aliases(desired, observed),
+        defaults: Defaults::of(previous).entries(),
         default_images: operator_change::default_images(desired, plan, previous),
         newer_settings: newer_settings::status(desired, observed, previous),
         last_backup: match &observed.backups {

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use guestcluster_api::defaults::Defaults;
 use guestcluster_api::labels::Role;
 use guestcluster_api::spec::{GuestCluster, GuestClusterSpec, RotationStep};
 use guestcluster_planner::lifecycle::history::KEPT;
@@ -132,15 +133,20 @@ fn apply(change: &Change, spec: &mut GuestClusterSpec) {
     }
 }
 
+fn with_defaults(spec: &GuestClusterSpec) -> GuestClusterSpec {
+    Defaults::for_new_guest(spec).filled(spec)
+}
+
 /// Returns what the changes can alter of the machines' half.
 fn machines(spec: &GuestClusterSpec) -> Value {
+    let spec = with_defaults(spec);
     json!([spec.version, spec.node, spec.control_plane, spec.workers])
 }
 
 fn groups(spec: &GuestClusterSpec) -> BTreeSet<String> {
     let bindings = spec.security.group_bindings.iter();
     bindings
-        .map(|own| format!("{}/{}", own.cluster_role, own.group))
+        .map(|own| format!("{}/oidc:{}", own.cluster_role, own.group))
         .collect()
 }
 
@@ -301,8 +307,9 @@ impl History {
             .iter()
             .find(|c| c.type_ == "CredentialsUpToDate" && c.status == "False");
         let named = named.map_or("", |c| &c.message);
-        let same_sign_in =
-            |own: &&GuestClusterSpec| own.control_plane.oidc == running.control_plane.oidc;
+        let same_sign_in = |own: &&GuestClusterSpec| {
+            with_defaults(own).control_plane.oidc == running.control_plane.oidc
+        };
         let meant: BTreeSet<_> = self
             .written
             .iter()

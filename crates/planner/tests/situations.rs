@@ -21,6 +21,7 @@ mod credentials;
 mod damaged_record;
 mod decisions;
 mod default_images;
+mod defaults;
 mod deletion;
 mod devices;
 mod drift;

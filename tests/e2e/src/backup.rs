@@ -51,7 +51,8 @@ async fn guest(env: &TestEnv) -> Result<Cluster<'_>> {
 pub(crate) async fn guest_with(env: &TestEnv, mut spec: Value) -> Result<Cluster<'_>> {
     let cluster = Cluster::new(env, NAME, NAME);
     if cluster.get().await.is_err() {
-        spec["controlPlane"] = json!({ "replicas": 1, "encryptionAtRest": true, "machine": { "etcdDisk": { "size": "2Gi" } } });
+        spec["controlPlane"] =
+            json!({ "replicas": 1, "machine": { "etcdDisk": { "size": "2Gi" } } });
         cluster.apply(1, &spec).await?;
         cluster.wait_until_healthy(1, 1).await?;
         cluster.deploy_workload("web", 1, None).await?;

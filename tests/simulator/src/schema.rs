@@ -18,6 +18,7 @@ mod waiting;
 
 use std::collections::BTreeSet;
 
+use guestcluster_api::defaults::Defaults;
 use guestcluster_api::updates::immutable_values;
 use serde_json::Value;
 
@@ -76,8 +77,9 @@ impl Edit {
 
     /// Whether it changes an immutable value, which the API server allows only on a new object.
     fn is_refused(&self) -> bool {
-        let [old, new] = [&self.before, &self.after]
-            .map(|spec| immutable_values(&guest::spec(spec), "tenant-a"));
+        let [old, new] = [&self.before, &self.after].map(guest::spec).map(|spec| {
+            immutable_values(&Defaults::for_new_guest(&spec).filled(&spec), "tenant-a")
+        });
         old != new
     }
 }

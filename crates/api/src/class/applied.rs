@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::Quota;
+use crate::defaults::Defaults;
 use crate::spec::{GuestCluster, GuestClusterSpec};
 
 /// Maximum size of a class revision, and of an effective spec. Both must fit in the GuestCluster.
@@ -142,15 +143,22 @@ impl GuestCluster {
         self.status.as_ref()?.class.as_deref()
     }
 
-    /// Returns the spec merged with its class, or `None` until the operator has accepted one.
+    /// Returns the recorded defaults.
+    pub fn defaults(&self) -> Defaults {
+        self.status.as_ref().map(Defaults::of).unwrap_or_default()
+    }
+
+    /// Returns the spec merged with its class and defaults, or `None` until the operator has accepted one.
     pub fn effective_spec(&self) -> Option<Cow<'_, GuestClusterSpec>> {
-        match self.class() {
-            Some(class) => class.spec_with(&self.spec).map(Cow::Owned),
-            None => self
-                .spec
-                .class_ref
-                .is_none()
-                .then_some(Cow::Borrowed(&self.spec)),
+        let mut spec = match self.class() {
+            Some(class) => Cow::Owned(class.spec_with(&self.spec)?),
+            None if self.spec.class_ref.is_some() => return None,
+            None => Cow::Borrowed(&self.spec),
+        };
+        let defaults = self.defaults();
+        if !defaults.is_empty() {
+            defaults.fill(spec.to_mut());
         }
+        Some(spec)
     }
 }

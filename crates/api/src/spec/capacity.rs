@@ -46,7 +46,9 @@ pub enum CoLocation {
     Report,
 }
 
-/// Whether `maxPerHost` constrains the scheduler.
+/// `Report`: violations of `maxPerHost` appear in `PlacementHealthy`. `Enforce`: the scheduler also keeps
+/// this guest's machines off hosts that have reached the lowest `maxPerHost` of its pools, and a change
+/// of either replaces all machines. Default: `Enforce` if `status.defaults` says so, as for a new guest.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MaxPerHostPolicy {
     /// Report violations in a condition.

@@ -6,14 +6,12 @@ use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
-use super::schema::{PEM_CERTIFICATE, URL_TEMPLATE, is_default, or_recreate};
+use super::schema::{PEM_CERTIFICATE, URL_TEMPLATE, is_default};
 use super::{Endpoint, Machine, NodeConfig, Placement};
 use crate::reserved_args;
 
 /// The machines that run the guest's API servers and etcd.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
-#[x_kube(validation = Rule::new("(has(self.encryptionAtRest) && self.encryptionAtRest) == (has(oldSelf.encryptionAtRest) && oldSelf.encryptionAtRest)")
-    .message(&*or_recreate("encryptionAtRest is immutable, because API servers without the key could not read Secrets during the rollout: create a new cluster")))]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = conflict("has(self.audit)", "audit", "audit-policy-file"))]
 #[x_kube(validation = conflict("has(self.auditWebhook)", "auditWebhook", "audit-webhook-config-file"))]
@@ -70,9 +68,9 @@ pub struct ControlPlane {
     pub oidc: Option<Oidc>,
 
     /// Encrypt the guest's Secrets in etcd with a generated key, which is stored in the Secret
-    /// `<cluster>-encryption`. Immutable.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub encryption_at_rest: bool,
+    /// `<cluster>-encryption`. Immutable. Default: true if `status.defaults` says so, as for a new guest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption_at_rest: Option<bool>,
 
     /// Extra arguments of kube-apiserver.
     #[serde(default)]
@@ -102,6 +100,13 @@ pub struct ControlPlane {
     pub drain_timeout_seconds: i32,
 }
 
+impl ControlPlane {
+    /// Returns whether `encryptionAtRest` is true.
+    pub const fn encrypts(&self) -> bool {
+        matches!(self.encryption_at_rest, Some(true))
+    }
+}
+
 impl Default for ControlPlane {
     fn default() -> Self {
         Self {
@@ -114,7 +119,7 @@ impl Default for ControlPlane {
             audit: None,
             audit_webhook: None,
             oidc: None,
-            encryption_at_rest: false,
+            encryption_at_rest: None,
             api_server: Component::default(),
             controller_manager: Component::default(),
             scheduler: Component::default(),
@@ -247,9 +252,10 @@ pub struct Oidc {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub groups_claim: Option<String>,
-    /// Prefix of group names.
+    /// Prefix of group names. Without one, the provider can make a user an administrator. Default:
+    /// `oidc:` if `status.defaults` says so, as for a new guest. The empty string means none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 253))]
+    #[schemars(length(max = 253))]
     pub groups_prefix: Option<String>,
     /// PEM certificates of the provider's CA. Default: the machine's trust store.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::schema::{URL_TEMPLATE, is_default, or_recreate};
+use crate::defaults::ENCRYPTION;
 
 /// Policy, identity and hardening inside the guest.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
@@ -87,14 +88,34 @@ pub(super) fn same_issuer() -> Rule {
     ))
 }
 
+/// Only a rule at the root sees the recorded default.
+fn encrypts(object: &str) -> String {
+    let field = format!("{object}.spec.controlPlane.encryptionAtRest");
+    format!(
+        "(has({field}) ? {field} : has(oldSelf.status) && has(oldSelf.status.defaults) && '{ENCRYPTION}' in oldSelf.status.defaults)"
+    )
+}
+
 pub(super) fn same_encryption() -> Rule {
-    let implied = |spec: &str| {
+    Rule::new(format!("{} == {}", encrypts("self"), encrypts("oldSelf")))
+        .field_path(".spec.controlPlane")
+        .message(&*or_recreate(
+            "encryptionAtRest is immutable, because API servers without the key could not read Secrets \
+             during the rollout: create a new cluster",
+        ))
+}
+
+pub(super) fn same_encryption_with_hardening() -> Rule {
+    let [new, old] = ["self", "oldSelf"].map(|object| {
+        let own = format!("{object}.spec.security");
         format!(
-            "(has(self.controlPlane.encryptionAtRest) && self.controlPlane.encryptionAtRest) || \
-             (has({spec}.security) && has({spec}.security.hardened) && {spec}.security.hardened)"
+            "({} || (has({own}) && has({own}.hardened) && {own}.hardened))",
+            encrypts(object)
         )
-    };
-    unchanged(implied).message(&*or_recreate(
+    });
+    Rule::new(format!("has(self.spec.classRef) || has(oldSelf.spec.classRef) || {new} == {old}"))
+        .field_path(".spec")
+        .message(&*or_recreate(
         "security.hardened includes encryption at rest, which is immutable: keep its value, or create a new \
          cluster. The plugin's create leaves it out with --no-hardening. If a class had set it, add classRef again, and set it in the edit that removes classRef",
     ))

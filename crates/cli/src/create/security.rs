@@ -7,8 +7,7 @@ use serde_json::{Value, json};
 
 #[derive(Args)]
 pub(super) struct Security {
-    /// Leave out the hardening and fixed addresses, and start the NetworkPolicy engine only with the first
-    /// policy. With --class, the class decides.
+    /// Leave out `security.hardened`. With --class, the class decides.
     #[arg(long, conflicts_with = "class")]
     no_hardening: bool,
     /// HTTPS URL of the guest's service account issuer. It cannot be set later.
@@ -36,11 +35,9 @@ impl Security {
         let on = self.hardens(spec).then_some(true);
         spec["security"] = json!({
             "hardened": on,
-            "networkPolicies": on,
             "serviceAccountIssuer": self.service_account_issuer,
             "groupBindings": self.bind_group,
         });
-        spec["loadBalancers"]["fixedAddresses"] = json!(on);
         if let Some(url) = &self.oidc_issuer_url {
             // Without a prefix, the provider could name a group system:masters.
             spec["controlPlane"]["oidc"] = json!({

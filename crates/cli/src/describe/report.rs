@@ -26,6 +26,8 @@ pub struct Report {
     /// The root cause comes first.
     pub problems: Vec<String>,
     pub pools: Vec<Pool>,
+    /// The recorded defaults that are in force, as `PATH=VALUE`.
+    pub defaults: Vec<&'static str>,
     pub notes: Vec<String>,
 }
 
@@ -108,6 +110,7 @@ impl Report {
             endpoint: status.endpoint.clone(),
             problems: problems(desired.identity.generation, status, &pools),
             pools,
+            defaults: Vec::new(),
             notes,
         }
     }

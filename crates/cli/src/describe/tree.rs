@@ -28,12 +28,20 @@ pub fn render(report: &Report) -> String {
         report.pools.iter().map(pool),
     );
     format!(
-        "GuestCluster {}/{} is {state}\n{}{}\n{}{}",
+        "GuestCluster {}/{} is {state}\n{}{}\n{}{}{}",
         report.namespace,
         report.name,
         section("Root cause", cause),
         section(if report.ready { "Warnings" } else { "Also" }, others),
         align(&tree),
+        section(
+            "Defaults in force",
+            &report
+                .defaults
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+        ),
         section("Notes", &report.notes),
     )
 }

@@ -45,7 +45,7 @@ pub(super) async fn serve(guest: &Guest, has_metrics: bool) -> Result<String> {
     };
     let nodes = members + status.workers.iter().map(|pool| pool.replicas).sum::<i32>();
     ensure!(
-        spec.load_balancers.enabled && nodes >= 2,
+        spec.load_balancers.is_enabled() && nodes >= 2,
         "it needs loadBalancers.enabled and two workers"
     );
     let serving = guest.until(async || {

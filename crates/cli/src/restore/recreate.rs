@@ -53,9 +53,9 @@ impl Command<'_> {
         warn(&cost::text(&self.client, None, &proposal).await);
         let saved = ResolvedGuest::new(saved_cluster(&header)?);
         if let Some(class) = self.class(&manifest["spec"]).await {
-            check_class(&saved.running, &manifest, &class)?;
+            check_class(&saved, &manifest, &class)?;
         } else if manifest["spec"]["classRef"].is_null() {
-            check_patch(&saved.running, &manifest)?;
+            check_patch(&saved, &manifest)?;
         }
         let keeps_waiting = keeps_waiting(&saved, self.options.patch.as_ref());
         let warning = format!(
@@ -169,7 +169,8 @@ impl Command<'_> {
 
 /// Lists the values that the backup needs and `spec` lacks. The restore would find them only once the
 /// guest exists, when the fields are immutable.
-fn unmet(saved: &GuestClusterSpec, spec: &GuestClusterSpec) -> Vec<String> {
+fn unmet(saved: &ResolvedGuest, spec: &GuestClusterSpec) -> Vec<String> {
+    let (saved, spec) = (&*saved.running, &saved.defaults().filled(spec));
     let [old, new] = [saved, spec].map(|spec| immutable_values(spec, ""));
     let encryption = saved
         .encrypts_at_rest()
@@ -181,7 +182,7 @@ fn unmet(saved: &GuestClusterSpec, spec: &GuestClusterSpec) -> Vec<String> {
         .collect()
 }
 
-pub(super) fn check_patch(saved: &GuestClusterSpec, manifest: &Value) -> anyhow::Result<()> {
+pub(super) fn check_patch(saved: &ResolvedGuest, manifest: &Value) -> anyhow::Result<()> {
     let needed = unmet(saved, &serde_json::from_value(manifest["spec"].clone())?).join(", ");
     ensure!(
         needed.is_empty(),
@@ -191,7 +192,7 @@ pub(super) fn check_patch(saved: &GuestClusterSpec, manifest: &Value) -> anyhow:
 }
 
 pub(super) fn check_class(
-    saved: &GuestClusterSpec,
+    saved: &ResolvedGuest,
     manifest: &Value,
     class: &GuestClusterClass,
 ) -> anyhow::Result<()> {

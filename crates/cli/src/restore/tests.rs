@@ -325,7 +325,7 @@ fn recreation_is_refused_if_the_class_no_longer_fits_the_data() {
     let check = |saved: &Value, template: &Value| {
         let spec = json!({ "revision": "2", "defaultVersion": "v1.36.3", "versions": [{ "version": "v1.36.3" }], "template": template });
         recreate::check_class(
-            &serde_json::from_value(saved.clone()).unwrap(),
+            &serde_json::from_value(json!({ "metadata": {}, "spec": saved })).unwrap(),
             &json!({ "spec": { "classRef": { "name": "standard" } } }),
             &serde_json::from_value(json!({ "metadata": {}, "spec": spec })).unwrap(),
         )
@@ -344,7 +344,7 @@ fn recreation_is_refused_if_the_class_no_longer_fits_the_data() {
 fn recreation_is_refused_if_the_patch_does_not_fit_the_data() {
     let check = |saved: &Value, spec: &Value| {
         recreate::check_patch(
-            &serde_json::from_value(saved.clone()).unwrap(),
+            &serde_json::from_value(json!({ "metadata": {}, "spec": saved })).unwrap(),
             &json!({ "spec": spec }),
         )
     };
@@ -355,6 +355,11 @@ fn recreation_is_refused_if_the_patch_does_not_fit_the_data() {
         &json!({ "controlPlane": { "encryptionAtRest": true } }),
     )
     .unwrap();
+    let by_default = json!({ "metadata": {}, "spec": {}, "status": { "defaults": [guestcluster_api::defaults::ENCRYPTION] } });
+    let by_default = &serde_json::from_value(by_default).unwrap();
+    recreate::check_patch(by_default, &json!({ "spec": {} })).unwrap();
+    let off = json!({ "spec": { "controlPlane": { "encryptionAtRest": false } } });
+    recreate::check_patch(by_default, &off).unwrap_err();
     let renamed = json!({ "network": { "dnsDomain": "other.local" } });
     for (saved, needed) in [
         (hardened, "encryptionAtRest: true"),

@@ -31,7 +31,7 @@ async fn a_repeated_create_keeps_the_security_settings() {
     };
     let new = sh("create old -n other");
     assert!(
-        new[0].contains("hardened: true") && new[1].is_empty(),
+        new[0].contains("hardened: true") && new[1].contains("this one is hardened"),
         "{new:?}"
     );
     sh(

@@ -33,7 +33,9 @@ fn create_prints_only_what_was_asked_for() {
     let (_, text) = run(&format!(
         "{CREATE} -n a --topology Converged --memory 24Gi --storage-class fast --shared-cpu"
     ));
-    let exported = super::export(&text).expect(&text);
+    let (manifest, note) = text.split_once("note: ").expect(&text);
+    assert!(note.contains("--no-hardening") && !manifest.contains("loadBalancers"));
+    let exported = super::export(manifest).expect(&text);
     assert!(exported.contains("24Gi") && exported.contains("fast"));
 }
 

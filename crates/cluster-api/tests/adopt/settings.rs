@@ -73,7 +73,7 @@ fn a_data_source_needs_its_namespace_to_share_images() {
 fn an_exported_encrypted_guest_keeps_the_key_from_its_labelled_secret() {
     let mut observed = healthy_cluster();
     let mut guest = adopt(&observed).guest_cluster.unwrap();
-    guest.spec.control_plane.encryption_at_rest = true;
+    guest.spec.control_plane.encryption_at_rest = Some(true);
     let objects = export(&guest, &Options::default()).unwrap().objects;
     let kubeadm = objects
         .iter()

@@ -123,7 +123,7 @@ pub(crate) fn changes(
 ) -> BTreeMap<String, BTreeSet<String>> {
     let (desired, observed) = (context.desired, context.observed);
     let selectors: BTreeMap<String, Option<&GuestService>> =
-        if desired.load_balancers.enabled && observed.guest_services.known().is_none() {
+        if desired.load_balancers.is_enabled() && observed.guest_services.known().is_none() {
             labels_in_use(observed)
                 .map(|label| (label.clone(), None))
                 .collect()

@@ -17,7 +17,7 @@ pub fn needs_requests(security: &Security, secrets: &BTreeMap<String, Secret>) -
 /// mirror that was deleted since.
 pub fn needs_services(cluster: &ResolvedGuest, services: &BTreeMap<String, Service>) -> bool {
     let mut restores = cluster.status.iter().flat_map(|status| &status.restore);
-    cluster.running.load_balancers.enabled
+    cluster.running.load_balancers.is_enabled()
         || services
             .values()
             .any(|service| service.mirrored_ports.is_some())

@@ -9,7 +9,7 @@ use guestcluster_api::status::{GuestClusterStatus, Revision};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
-use super::{PlanBuilder, history, record};
+use super::{PlanBuilder, defaults, history, record};
 use crate::facts::preflight::candidate_error;
 use crate::facts::{Context, revision};
 use crate::manifests;
@@ -28,6 +28,9 @@ pub fn promote(
     previous: &GuestClusterStatus,
     now: Timestamp,
 ) -> Option<GuestClusterStatus> {
+    if let Some(status) = defaults::record(desired, observed, previous) {
+        return Some(status);
+    }
     let with = |revision| GuestClusterStatus {
         revision: Some(Box::new(revision)),
         ..previous.clone()

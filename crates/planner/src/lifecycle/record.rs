@@ -8,6 +8,7 @@ mod inherited;
 
 use std::collections::BTreeMap;
 
+use guestcluster_api::defaults::Defaults;
 use guestcluster_api::restore::{RestorePhase, RestoreStatus};
 use guestcluster_api::status::{GuestClusterStatus, Revision};
 use guestcluster_api::updates::{ISSUER, immutable_values};
@@ -76,6 +77,7 @@ pub fn for_recreation(saved: &ResolvedGuest, keeps_waiting: bool) -> String {
     let sizes = saved.status.as_ref().map(from_backup);
     let mut record = Inherited::parse(sizes.as_deref());
     record.unencrypted = !saved.running.encrypts_at_rest();
+    record.defaults = saved.defaults().entries();
     if keeps_waiting {
         record.revision = saved.revision().map(|spec| encode(spec));
         record.waiting = saved.waiting().to_vec();
@@ -89,6 +91,17 @@ pub fn can_keep_waiting(saved: &ResolvedGuest) -> bool {
         && saved
             .revision()
             .is_some_and(|spec| fits_record(&encode(spec)))
+}
+
+/// Returns the copy of `status.defaults`.
+pub(super) fn defaults(desired: &Desired, observed: &Observed) -> Defaults {
+    defaults_in(stored(desired, observed).record.as_deref())
+}
+
+pub(super) fn defaults_in(record: Option<&str>) -> Defaults {
+    let mut status = GuestClusterStatus::default();
+    Inherited::parse(record).fill(&mut status);
+    Defaults::of(&status)
 }
 
 /// Returns the copy of `status.revision`.

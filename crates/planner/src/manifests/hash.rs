@@ -156,7 +156,7 @@ fn add_control_plane_options(desired: &Desired, hashed: &mut Value) {
         ("issuer", json!(desired.issuer())),
         (
             "encryptionAtRest",
-            json!(control_plane.encryption_at_rest.then_some(true)),
+            json!(control_plane.encrypts().then_some(true)),
         ),
     ] {
         if !value.is_null() {

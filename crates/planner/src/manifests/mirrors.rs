@@ -54,7 +54,7 @@ pub(crate) fn admit<'a>(desired: &Desired, observed: &'a Observed) -> Vec<Admiss
     let mut count = mirrors(observed).count();
     let mut ports: usize = mirrors(observed).map(|(_, live)| port_count(live)).sum();
     let known = observed.guest_services.known();
-    let services = known.filter(|_| desired.load_balancers.enabled);
+    let services = known.filter(|_| desired.load_balancers.is_enabled());
     let admit = |service: &'a GuestService| {
         let name = mirror_name(desired, service);
         let live = observed.services.get_key_value(&name);

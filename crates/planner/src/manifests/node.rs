@@ -147,7 +147,7 @@ fn api_server(desired: &Desired) -> ApiServerOptions {
         }),
         oidc_args: oidc.cloned().map(oidc_args).unwrap_or_default(),
         oidc_ca: oidc.and_then(|oidc| oidc.ca.clone()),
-        encryption_at_rest: control_plane.encryption_at_rest,
+        encryption_at_rest: control_plane.encrypts(),
         encryption_key: None,
         decryption_keys: Vec::new(),
         hardened: security.hardened,
@@ -165,7 +165,10 @@ fn oidc_args(oidc: Oidc) -> BTreeMap<String, String> {
         ("oidc-username-claim", oidc.username_claim),
         ("oidc-username-prefix", oidc.username_prefix),
         ("oidc-groups-claim", oidc.groups_claim),
-        ("oidc-groups-prefix", oidc.groups_prefix),
+        (
+            "oidc-groups-prefix",
+            oidc.groups_prefix.filter(|own| !own.is_empty()),
+        ),
     ])
 }
 

@@ -136,7 +136,7 @@ impl CaKind {
     pub fn required(desired: &Desired) -> impl Iterator<Item = Self> {
         let key = desired
             .control_plane
-            .encryption_at_rest
+            .encrypts()
             .then_some(Self::EncryptionKey);
         Self::ALL.into_iter().chain(key)
     }

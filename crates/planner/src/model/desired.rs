@@ -197,7 +197,7 @@ pub struct Identity {
 
 fn control_plane(spec: &GuestClusterSpec) -> ControlPlane {
     ControlPlane {
-        encryption_at_rest: spec.encrypts_at_rest(),
+        encryption_at_rest: Some(spec.encrypts_at_rest()),
         ..spec.control_plane.clone()
     }
 }
@@ -301,7 +301,7 @@ impl Desired {
             paused: spec.paused,
             hibernated: spec.hibernated,
             credentials: spec.credentials,
-            max_per_host_policy: spec.max_per_host_policy,
+            max_per_host_policy: spec.max_per_host_policy.unwrap_or_default(),
             latency_timeout_seconds: spec.maintenance.latency_timeout_seconds,
             load_balancers: spec.load_balancers.clone(),
             backup: spec.backup.clone(),

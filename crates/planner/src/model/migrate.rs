@@ -4,8 +4,10 @@
 
 use std::collections::BTreeMap;
 
+use guestcluster_api::defaults::Defaults;
 use guestcluster_api::restore::Edit;
-use guestcluster_api::spec::{GuestClusterSpec, Image};
+use guestcluster_api::spec::{GuestClusterSpec, Image, MaxPerHostPolicy};
+use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_api::updates::ISSUER;
 use serde::Deserialize;
 use serde_json::Value;
@@ -85,7 +87,18 @@ fn before_edit(cluster: &ResolvedGuest) -> Option<GuestClusterSpec> {
         None => rollout_after,
     };
     before.credentials.kubeconfig_generation = spec.credentials.kubeconfig_generation;
+    cluster.defaults().fill(&mut before);
     was_in_force(cluster, &before).then_some(before)
+}
+
+/// Release 0.3.0 read a switch that is off as unset, also over a class, and stored it so in revisions.
+pub(super) fn unset_switches(spec: &mut GuestClusterSpec, status: Option<&GuestClusterStatus>) {
+    if status.is_some_and(|own| !own.awaits_first_machine() && Defaults::of(own).is_empty()) {
+        spec.control_plane.encryption_at_rest.take_if(|on| !*on);
+        spec.load_balancers.enabled.take_if(|on| !*on);
+        spec.max_per_host_policy
+            .take_if(|own| *own == MaxPerHostPolicy::Report);
+    }
 }
 
 /// Parses the immutable values in a lasting record. `paths` are those that are recorded today.

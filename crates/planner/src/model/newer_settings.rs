@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use crate::model::resolved::ResolvedGuest;
 use guestcluster_api::class::spec_schema;
+use guestcluster_api::defaults::Defaults;
 use guestcluster_api::labels;
 use guestcluster_api::spec::GuestClusterSpec;
 use kube::ResourceExt;
@@ -37,7 +38,8 @@ fn add_fields(parent: &str, schema: &Value, all: &mut BTreeMap<String, Value>) {
 
 /// Returns whether this operator's schema has a recorded path.
 pub(crate) fn is_known(path: &str) -> bool {
-    NEWER.contains_key(&path.split(['[', ']']).step_by(2).collect::<String>())
+    Defaults::is_known(path)
+        || NEWER.contains_key(&path.split(['[', ']']).step_by(2).collect::<String>())
 }
 
 /// The newer fields that a GuestCluster sets.
@@ -59,7 +61,10 @@ impl Usage {
             } else {
                 in_use(requested)
             },
-            effective,
+            effective: effective
+                .into_iter()
+                .chain(cluster.defaults().paths())
+                .collect(),
             consent: cluster.annotations().get(labels::DROP_SETTINGS).cloned(),
         }
     }

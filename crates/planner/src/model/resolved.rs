@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use guestcluster_api::class::AppliedClass;
 use guestcluster_api::conditions::ConditionType;
+use guestcluster_api::defaults::Defaults;
 use guestcluster_api::operations::{Mode, Signals};
 use guestcluster_api::requests::Request;
 use guestcluster_api::restore::Edit;
@@ -15,6 +16,7 @@ use kube::Resource;
 use kube::core::object::HasStatus;
 use serde::Deserialize;
 
+use super::migrate;
 use super::revision::{self, Specs};
 
 /// A GuestCluster, and the spec that it runs. It has no field `spec`, so that each reader chooses one.
@@ -28,9 +30,9 @@ pub struct ResolvedGuest {
     pub requested: Arc<GuestClusterSpec>,
     /// The stored status.
     pub status: Option<GuestClusterStatus>,
-    /// The spec in force: merged with the class, and without the edits that wait.
+    /// The spec in force: merged with the class and the defaults, and without the edits that wait.
     pub running: Arc<GuestClusterSpec>,
-    /// False until the operator has accepted a spec for a class. `running` is then `requested`.
+    /// False until the operator has accepted a spec for a class. `running` then lacks the class.
     pub is_accepted: bool,
     /// Set while the spec in force is not the newest accepted one.
     pub(crate) specs: Option<Arc<Specs>>,
@@ -52,11 +54,20 @@ impl ResolvedGuest {
     }
 
     /// Applies the class, and assumes that no edit waits.
-    pub fn as_promoted(stored: GuestCluster) -> Self {
+    pub fn as_promoted(mut stored: GuestCluster) -> Self {
+        migrate::unset_switches(&mut stored.spec, stored.status.as_ref());
         let effective = stored.effective_spec();
         let is_accepted = effective.is_some();
-        let merged = effective.filter(|_| stored.class().is_some());
-        let (merged, requested) = (merged.map(Cow::into_owned), Arc::new(stored.spec));
+        let mut merged = match effective {
+            Some(Cow::Owned(spec)) => Some(spec),
+            Some(Cow::Borrowed(_)) => None,
+            // Revocations and the lasting record use even a spec that no class has accepted.
+            None => Some(stored.defaults().filled(&stored.spec)),
+        };
+        if let Some(spec) = &mut merged {
+            migrate::unset_switches(spec, stored.status.as_ref());
+        }
+        let requested = Arc::new(stored.spec);
         Self {
             metadata: stored.metadata,
             status: stored.status,
@@ -139,6 +150,18 @@ impl ResolvedGuest {
     /// Returns `status.class`.
     pub fn class(&self) -> Option<&AppliedClass> {
         self.status.as_ref()?.class.as_deref()
+    }
+
+    /// Returns the recorded defaults.
+    pub fn defaults(&self) -> Defaults {
+        self.status.as_ref().map(Defaults::of).unwrap_or_default()
+    }
+
+    /// Returns the entries of `status.defaults` whose fields neither the spec nor its class sets.
+    pub fn defaults_in_force(&self) -> Vec<&'static str> {
+        let merged = self.class().and_then(AppliedClass::spec);
+        self.defaults()
+            .fill(&mut merged.unwrap_or_else(|| GuestClusterSpec::clone(&self.requested)))
     }
 
     /// Returns the tenant in the labels of the guest's objects.

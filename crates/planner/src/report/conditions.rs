@@ -81,7 +81,7 @@ pub(super) fn conditions(
     let in_use = [
         facts.desired.network.mtu.verify,
         volumes::needs_driver(facts.desired, facts.observed),
-        facts.desired.load_balancers.enabled,
+        facts.desired.load_balancers.is_enabled(),
         facts.desired.hibernated || mode::has_stopped_vm(facts.observed),
         credentials::condition::is_in_use(facts),
         autoscaling::is_enabled(facts.desired),

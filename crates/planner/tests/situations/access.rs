@@ -281,7 +281,7 @@ fn removed_provider_has_no_groups_until_its_api_servers_are_gone(
         json!({ "issuerURL": "https://sso.example", "clientID": "guest", "groupsClaim": "teams" });
     let mut world = backed_up(&spec);
     play(&mut world, before);
-    assert_eq!(bound(&world), [ADMIN]);
+    assert_eq!(bound(&world), ["cluster-admin/oidc:dev"]);
     edit(&mut world, &json!({ "controlPlane": { "oidc": null } }));
     play(&mut world, after);
     assert_eq!(bound(&world), NOBODY);

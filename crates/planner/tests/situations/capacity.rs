@@ -199,7 +199,10 @@ fn report_policy_keeps_colocated_machines() {
 
 #[test]
 fn reports_exceeded_tenant_cap() {
-    let mut world = settled_on(prod().build(), 4);
+    let reports = prod().with(|spec| {
+        spec.max_per_host_policy = Some(guestcluster_api::spec::MaxPerHostPolicy::Report);
+    });
+    let mut world = settled_on(reports.build(), 4);
     world.edit(|cluster| cluster.spec.workers[0].max_per_host = Some(1));
     assert_plan!("tenant_cap_exceeded", world);
 }

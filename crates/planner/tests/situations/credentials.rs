@@ -72,6 +72,7 @@ fn no_edit_or_restore_brings_back_a_revoked_group() {
     );
 
     rebuilt.request_restore(None);
+    rebuilt.edit(|guest| guest.spec.restore.as_mut().unwrap().last_ordinal = 3);
     settle(&mut rebuilt);
     assert!(!groups.contains(&bound_group(&rebuilt)));
 }

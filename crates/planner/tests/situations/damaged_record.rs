@@ -117,7 +117,10 @@ fn is_repaired_or_reported(
 fn second_copy_guards_the_immutable_fields() {
     let mut world = guest();
     set(&mut world, &[0], IMMUTABLE_SPEC, DAMAGE);
-    world.edit(|cluster| cluster.spec.security.hardened = false);
+    world.edit(|cluster| {
+        cluster.spec.security.hardened = false;
+        cluster.spec.control_plane.encryption_at_rest = Some(false);
+    });
     world.orphan_and_take_back();
     let stalled = condition(&world.status(), "Stalled");
     assert!(stalled.contains("encryptionAtRest: true"), "{stalled}");

@@ -28,7 +28,7 @@ fn each_service_gets_its_own(#[case] wanted: [u8; 3], #[case] expected: [u8; 3])
         (
             spec.load_balancers.enabled,
             spec.load_balancers.fixed_addresses,
-        ) = (true, true);
+        ) = (Some(true), true);
     });
     let mut world = settled(guest.build());
     world.infra_mut().load_balancer_addresses = Some("192.0.2.0/28".to_owned());
@@ -83,7 +83,7 @@ fn an_address_that_is_held_outside_the_guest_is_not_requested(
     #[case] cause: &str,
 ) {
     let guest = two_workers().with(|spec| {
-        spec.load_balancers.enabled = true;
+        spec.load_balancers.enabled = Some(true);
         spec.load_balancers.fixed_addresses = true;
     });
     let mut world = settled(guest.build());

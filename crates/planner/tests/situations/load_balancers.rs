@@ -48,7 +48,7 @@ pub(super) fn two_workers() -> ClusterBuilder {
 pub(super) fn with_service(guest: ClusterBuilder, patch: &Value) -> World {
     let mut world = settled(
         guest
-            .with(|spec| spec.load_balancers.enabled = true)
+            .with(|spec| spec.load_balancers.enabled = Some(true))
             .build(),
     );
     world.services_mut().extend(service("web", patch));
@@ -221,8 +221,9 @@ fn keeps_mirrors_of_unreachable_guest() {
 fn disabling_clears_the_status_unless_paused() {
     let mut world = serving(two_workers());
     for paused in [true, false] {
-        world
-            .edit(|guest| (guest.spec.paused, guest.spec.load_balancers.enabled) = (paused, false));
+        world.edit(|guest| {
+            (guest.spec.paused, guest.spec.load_balancers.enabled) = (paused, Some(false));
+        });
         run(&mut world);
         assert_eq!(world.services_mut()[0].status.is_some(), paused);
         assert_eq!(addresses(&world).len(), usize::from(paused));

@@ -20,13 +20,13 @@ fn reason<'a>(status: &'a GuestClusterStatus, type_: &str) -> Option<&'a str> {
 #[rstest]
 #[case("MTUVerified", "MtuNotChecked", |spec: &mut GuestClusterSpec, on| spec.network.mtu.verify = on)]
 #[case("VolumesReady", "VolumesDisabled", |spec: &mut GuestClusterSpec, on| spec.volumes.get_or_insert_default().enabled = on)]
-#[case("LoadBalancersReady", "LoadBalancersDisabled", |spec: &mut GuestClusterSpec, on| spec.load_balancers.enabled = on)]
+#[case("LoadBalancersReady", "LoadBalancersDisabled", |spec: &mut GuestClusterSpec, on| spec.load_balancers.enabled = Some(on))]
 fn appears_with_its_feature_and_stays(
     #[case] type_: &str,
     #[case] off: &str,
     #[case] set: fn(&mut GuestClusterSpec, bool),
 ) {
-    let mut world = settled(cluster("g").build());
+    let mut world = settled(cluster("g").with(|spec| set(spec, false)).build());
     assert_eq!(reason(&world.dry_run().1, type_), None);
     world.edit(|guest| set(&mut guest.spec, true));
     world.reconcile(ReconcileFault::None);

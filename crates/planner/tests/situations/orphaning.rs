@@ -81,7 +81,8 @@ fn reapply(encryption_at_rest: bool) -> (Plan, GuestClusterStatus) {
         Action::Annotate { annotations, .. } => annotations.get(labels::IMMUTABLE_SPEC).cloned(),
         _ => None,
     });
-    let cluster = prod().with(|spec| spec.control_plane.encryption_at_rest = encryption_at_rest);
+    let cluster =
+        prod().with(|spec| spec.control_plane.encryption_at_rest = Some(encryption_at_rest));
     let new = world(cluster.with_finalizer().build());
     let predecessor = Some(Predecessor {
         uid: "old".to_owned(),
@@ -96,18 +97,18 @@ fn reapply(encryption_at_rest: bool) -> (Plan, GuestClusterStatus) {
 
 #[test]
 fn takes_back_before_creating_anything() {
-    let (plan, status) = reapply(false);
+    let (plan, status) = reapply(true);
     assert_eq!(plan.actions, [Action::RecordTakeBack("old".to_owned())]);
     assert_eq!(status.original_uid.as_deref(), Some("old"));
 }
 
 #[test]
 fn take_back_requires_same_immutable_fields() {
-    let (plan, status) = reapply(true);
+    let (plan, status) = reapply(false);
     assert_eq!((plan.actions, status.original_uid), (vec![], None));
     let message = &plan.blockers[0].message;
     assert!(
-        message.contains("with spec.controlPlane.encryptionAtRest: false"),
+        message.contains("with spec.controlPlane.encryptionAtRest: true"),
         "{message}"
     );
 }
@@ -117,13 +118,16 @@ fn take_back_changes_only_owners() {
     let mut world = settled(prod().build());
     world.edit(|cluster| {
         let original_uid = cluster.metadata.uid.replace("new".to_owned());
+        let old = cluster.status.take().unwrap();
         cluster.status = Some(GuestClusterStatus {
             original_uid,
+            defaults: old.defaults,
+            newer_settings: old.newer_settings,
             ..GuestClusterStatus::default()
         });
     });
-    // Nine Secrets, four Services and four VMs.
-    assert_eq!(kinds(&world, &without_owners(&world)), ["SetOwner"; 17]);
+    // Ten Secrets, four Services and four VMs.
+    assert_eq!(kinds(&world, &without_owners(&world)), ["SetOwner"; 18]);
     assert_eq!(
         world.dry_run().1.original_uid.as_deref(),
         Some("uid-of-prod")

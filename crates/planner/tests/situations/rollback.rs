@@ -12,7 +12,7 @@ use super::classes::{Site, assert_contains, class};
 use super::{prod, settled};
 
 /// Changes the stored object and keeps its generation, as pruning or an annotation does.
-fn alter(world: &mut World, patch: &Value) {
+pub(super) fn alter(world: &mut World, patch: &Value) {
     world.edit(|guest| {
         let mut stored = json!(guest);
         json_patch::merge(&mut stored, patch);
@@ -49,16 +49,12 @@ fn consent(world: &mut World) {
 fn an_unknown_setting_holds_the_machines_until_it_is_dropped() {
     let guest = prod()
         .control_plane(1)
-        .with(|spec| spec.control_plane.encryption_at_rest = true);
+        .with(|spec| spec.node.ntp_servers = vec!["ntp.example.com".to_owned()]);
     let mut world = settled(guest.build()).single_step();
-    assert_eq!(world.status().newer_settings, None);
     let machines = world.running();
     use_future_field(&mut world);
     // Like this field, the unknown one was part of the template hash.
-    alter(
-        &mut world,
-        &json!({ "spec": { "controlPlane": { "encryptionAtRest": null } } }),
-    );
+    alter(&mut world, &json!({ "spec": { "node": null } }));
     assert_contains(
         &complaint(&mut world),
         "too old for spec.workers[general].future",

@@ -136,7 +136,7 @@ fn workers_behind_load_balancers_are_drained_after_kube_proxy(
     #[case] drains: bool,
 ) {
     let guest =
-        super::load_balancers::two_workers().with(|spec| spec.load_balancers.enabled = true);
+        super::load_balancers::two_workers().with(|spec| spec.load_balancers.enabled = Some(true));
     let mut world = super::settled(guest.build());
     world.edit(|cluster| cluster.spec.version = "v1.36.4".into());
     super::until(&mut world, |world| {

@@ -9,7 +9,7 @@ use guestcluster_infra::progress::Progress;
 use kube::ResourceExt;
 use serde_json::json;
 
-use super::{release, windows};
+use super::{identities, install_release, release, upgrade, windows};
 use crate::backup::restore::{back_up, ensure_marker, wait_for_phase, write_marker};
 use crate::backup::storage;
 use crate::cluster::{Cluster, READY_TIMEOUT};
@@ -32,6 +32,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(upgrade_touches_no_vm, faults, prerequisite),
         scenario!(restore_completes, faults),
         scenario!(windows::open_window_applies_edit, faults),
+        scenario!(rollback_holds_a_new_guest, faults),
         scenario!(delete, faults),
     ]
 }
@@ -93,6 +94,40 @@ async fn restore_completes(env: &TestEnv) -> Result<()> {
     let machines: Vec<_> = cluster.vms().await?.into_keys().collect();
     ensure!(machines == [NEW_MEMBER, WORKER], "it has {machines:?}");
     Ok(())
+}
+
+/// The release would build API servers without the key of a guest that is encrypted by default.
+async fn rollback_holds_a_new_guest(env: &TestEnv) -> Result<()> {
+    let stored = restored(env).get().await?.defaults();
+    ensure!(stored.is_empty(), "a stored guest got {stored:?}");
+    let cluster = &Cluster::new(env, "newer", "newer");
+    cluster
+        .apply(1, &json!({ "controlPlane": { "replicas": 1 } }))
+        .await?;
+    cluster.wait_until_healthy(1, 1).await?;
+    write_marker(cluster, "encrypted").await?;
+    let (before, defaults) = (identities(cluster).await?, cluster.get().await?.defaults());
+
+    install_release(env, release::SIXTH, &[]).await?;
+    cluster
+        .wait_for_message(
+            "Accepted",
+            "False",
+            "SettingsMissing",
+            &["encryptionAtRest"],
+        )
+        .await?;
+    upgrade(env, &[]).await?;
+    cluster.wait_for_condition("Accepted", "True", "").await?;
+    cluster.wait_until_healthy(1, 1).await?;
+    let recorded = cluster.get().await?.status.unwrap_or_default().defaults;
+    ensure!(
+        recorded == defaults.entries(),
+        "the defaults are {recorded:?}"
+    );
+    ensure!(identities(cluster).await? == before, "the machines changed");
+    ensure_marker(cluster.guest().await?, "encrypted").await?;
+    cluster.delete().await
 }
 
 async fn delete(env: &TestEnv) -> Result<()> {

@@ -21,7 +21,6 @@ const PLAINTEXT: &str = "readable-only-through-the-api";
 pub fn control_plane(cas: &Cas) -> Value {
     json!({
         "replicas": 1,
-        "encryptionAtRest": true,
         "audit": { "policy": { "rules": [{ "level": "Metadata", "userGroups": ["sso:dev"] }] } },
         "oidc": {
             "issuerURL": services::url(), "clientID": "guest", "ca": cas.issuer,
@@ -79,7 +78,7 @@ pub async fn encryption_at_rest(env: &TestEnv) -> anyhow::Result<()> {
         "etcd holds {stored}"
     );
     let edit = cluster
-        .edit(&json!({ "controlPlane": { "encryptionAtRest": null } }))
+        .edit(&json!({ "controlPlane": { "encryptionAtRest": false } }))
         .await;
     let error = edit.err().context("encryption was turned off")?;
     anyhow::ensure!(error.to_string().contains("immutable"), "{error}");

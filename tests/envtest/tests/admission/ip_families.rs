@@ -14,7 +14,7 @@ use crate::admission::cluster::Cluster;
 
 /// Returns the first manifest of each Service of a new guest with a load balancer.
 fn created_services() -> BTreeMap<String, Value> {
-    let guest = cluster("g").with(|spec| spec.load_balancers.enabled = true);
+    let guest = cluster("g").with(|spec| spec.load_balancers.enabled = Some(true));
     let mut world = World::new(1, guest.control_plane(1).build());
     let service = json!({
         "metadata": { "namespace": "shop", "name": "web" },

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use guestcluster_planner::manifests;
-use guestcluster_planner::model::action::{Action, CaKind};
+use guestcluster_planner::model::action::Action;
 use guestcluster_planner::model::desired::Desired;
 use guestcluster_planner::model::digest::RENDER;
 use serde_json::{Value, json};
@@ -66,12 +66,6 @@ impl World {
         (world.infra, world.networks) = (self.infra.clone(), self.networks.clone());
         (world.now, world.logging) = (self.now, self.logging);
         world.class.clone_from(&self.class);
-        let key = CaKind::EncryptionKey.secret(self.cluster_name());
-        let secret = self.objects.secrets.get(&key).cloned();
-        world
-            .objects
-            .secrets
-            .extend(secret.map(|secret| (key, secret)));
         world.request_restore(None);
         let status = self.status();
         let ordinals = status.workers.iter().map(|pool| pool.last_ordinal);

@@ -80,7 +80,9 @@ impl Feature {
                 spec.security.group_bindings = from_value(when_on(bindings)).unwrap_or_default();
             }
             Self::ClassLabel | Self::LocalVolume => {}
-            Self::Service => spec.load_balancers.enabled |= is_on,
+            Self::Service => {
+                spec.load_balancers.enabled = is_on.then_some(true).or(spec.load_balancers.enabled);
+            }
             Self::Isolation => {
                 spec.network.isolation = from_value(when_on(json!({ "enabled": false }))).ok();
             }
@@ -201,7 +203,7 @@ impl World {
             .guest
             .services
             .iter()
-            .filter(|_| spec.load_balancers.enabled);
+            .filter(|_| spec.load_balancers.is_enabled());
         let published =
             services.map(|service| service.status.as_ref().map(|status| &status.addresses));
         let mirrors = self

@@ -17,7 +17,7 @@ impl World {
 
     fn mirrors_services(&self) -> bool {
         self.in_force()
-            .is_some_and(|c| c.running.load_balancers.enabled)
+            .is_some_and(|c| c.running.load_balancers.is_enabled())
     }
 
     /// A mirror may be deleted only on request, or after a complete list of the guest's Services.

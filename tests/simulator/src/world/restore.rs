@@ -11,6 +11,7 @@ use guestcluster_api::restore::{
 };
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_api::{PodFailure, names};
+use guestcluster_planner::lifecycle::record;
 use guestcluster_planner::model::action::{Action, CaKind, Object, RestoreAction};
 use guestcluster_planner::model::observed::Probe;
 use guestcluster_planner::model::restore::SnapshotServer;
@@ -87,11 +88,17 @@ impl World {
         world.ids = self.ids;
         world.restores.backup.clone_from(&self.restores.backup);
         world.objects.secrets = self.objects.secrets.clone();
-        world.objects.secrets.retain(|name, _| cas.contains(name));
+        let key = CaKind::EncryptionKey.secret(self.cluster_name());
+        world
+            .objects
+            .secrets
+            .retain(|name, _| cas.contains(name) || *name == key);
         for secret in world.objects.secrets.values_mut() {
             secret.meta.uid.insert_str(0, "new-");
             (secret.revocations, secret.restore, secret.record) = (None, None, None);
         }
+        world.objects.secrets.get_mut(&cas[0])?.record =
+            Some(record::for_recreation(&self.in_force()?, false));
         Some(world)
     }
 

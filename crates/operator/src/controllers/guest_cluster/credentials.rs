@@ -210,7 +210,7 @@ async fn retire(guest: GuestWriter<'_>, keys: Keys, state: &mut ClusterState) ->
     let pass = format!("{keys} {restore:?}");
     let cursor = state.rewrite.take().filter(|(of, _)| *of == pass);
     let mut cursor = cursor.map(|(_, cursor)| cursor);
-    let is_encrypted = guest.run.scope.desired.control_plane.encryption_at_rest;
+    let is_encrypted = guest.run.scope.desired.control_plane.encrypts();
     let write = guest.write(state, async |api| {
         if is_encrypted {
             cursor = api.rewrite_secrets(cursor.as_deref()).await?;

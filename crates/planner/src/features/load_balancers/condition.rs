@@ -7,7 +7,7 @@ use crate::manifests::mirrors::admit;
 use crate::model::observed::Probe;
 
 pub(crate) fn ready(facts: &Facts<'_>) -> Verdict {
-    if !facts.desired.load_balancers.enabled {
+    if !facts.desired.load_balancers.is_enabled() {
         return unknown(
             Reason::LoadBalancersDisabled,
             "LoadBalancer Services are not mirrored: set spec.loadBalancers.enabled",

@@ -23,7 +23,7 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     if !context.observed.warming_up.is_empty() {
         plan.requeue_at(context.in_seconds(1), "backend probe");
     }
-    if !context.desired.load_balancers.enabled {
+    if !context.desired.load_balancers.is_enabled() {
         disable(context, plan);
     } else if context.observed.guest_services.known().is_some() {
         sync(context, plan);

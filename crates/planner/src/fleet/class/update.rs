@@ -21,7 +21,8 @@ pub(super) fn check_update(cluster: &ResolvedGuest, spec: &GuestClusterSpec) -> 
         return Ok(());
     };
     let namespace = cluster.namespace().unwrap_or_default();
-    let [old, new] = [&before, spec].map(|spec| immutable_values(spec, &namespace));
+    let [old, new] =
+        [&before, spec].map(|spec| immutable_values(&cluster.defaults().filled(spec), &namespace));
     for ((path, old), new) in old.iter().zip(new.values()) {
         if old != new && !(CORRECTABLE.contains(path) && status.awaits_first_machine()) {
             let mut message = format!(

@@ -32,7 +32,7 @@ pub(super) fn wait_for_kube_proxy(
     });
     let members = context.active_machines(names::CONTROL_PLANE_POOL);
     if is_rolling
-        && context.desired.load_balancers.enabled
+        && context.desired.load_balancers.is_enabled()
         && machine.role == Role::Worker
         && machine.removal_reason() == Some(DisruptionReason::Outdated)
         && members
@@ -51,7 +51,7 @@ pub(crate) fn withdraw(
     machine: &MachineView<'_>,
 ) -> Result<(), Wait> {
     let pod = machine.live_vmi().and_then(|vmi| vmi.launcher.as_ref());
-    let Some(pod) = pod.filter(|_| context.desired.load_balancers.enabled) else {
+    let Some(pod) = pod.filter(|_| context.desired.load_balancers.is_enabled()) else {
         return Ok(());
     };
     plan.withdrawn.insert(machine.name.clone());

@@ -1,8 +1,9 @@
-//! The parts of status that a later GuestCluster inherits. A plain guest has none.
+//! The parts of status that a later GuestCluster inherits.
 
 use std::collections::BTreeMap;
 
 use guestcluster_api::autoscaler::AutoscalingStatus;
+use guestcluster_api::defaults::Defaults;
 use guestcluster_api::names;
 use guestcluster_api::operations::Mode;
 use guestcluster_api::status::{
@@ -49,6 +50,8 @@ pub(super) struct Inherited {
     pinned_release: Option<String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     default_images: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) defaults: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     newer_settings: Option<Box<NewerSettings>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -126,6 +129,7 @@ impl Inherited {
             node_images: status.node_images.clone(),
             pinned_release: status.pinned_release.clone(),
             default_images: status.default_images.clone(),
+            defaults: Defaults::of(status).entries(),
             newer_settings: newer_settings::to_record(context),
             address_change: status.address_change.clone(),
             spec_digest: status.spec_digest.clone().filter(|_| has_edit),
@@ -208,6 +212,7 @@ impl Inherited {
         status.node_images = self.node_images;
         status.pinned_release = self.pinned_release;
         status.default_images = self.default_images;
+        status.defaults = self.defaults;
         status.newer_settings = self.newer_settings;
         status.address_change = self.address_change;
         status.template_aliases.extend(self.template_aliases);

@@ -50,7 +50,7 @@ fn check_api_server(spec: &GuestClusterSpec, errors: &mut Vec<String>) {
     let oidc = control_plane.oidc.as_ref();
     for (is_set, field, flag) in [
         (
-            control_plane.encryption_at_rest,
+            control_plane.encrypts(),
             "controlPlane.encryptionAtRest",
             "encryption-provider-config",
         ),

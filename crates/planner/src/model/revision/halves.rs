@@ -100,14 +100,8 @@ fn values(spec: &GuestClusterSpec, effects: &[Effect]) -> BTreeMap<String, Value
 /// Returns the values that machines are built from.
 fn templates(spec: &GuestClusterSpec) -> BTreeMap<String, Value> {
     let mut all = values(spec, &[Effect::Rollout]);
-    if spec.max_per_host_policy == MaxPerHostPolicy::Enforce {
-        let path = |own: &WorkerPool| format!("workers[{}].maxPerHost", own.name);
-        all.extend(
-            spec.workers
-                .iter()
-                .map(|own| (path(own), json!(own.max_per_host))),
-        );
-    }
+    let is_enforced = spec.max_per_host_policy == Some(MaxPerHostPolicy::Enforce);
+    all.retain(|path, _| is_enforced || !path.ends_with(".maxPerHost"));
     all
 }
 

@@ -57,7 +57,7 @@ pub(crate) fn was_in_force(cluster: &ResolvedGuest, spec: &GuestClusterSpec) -> 
         .status
         .as_ref()
         .and_then(|status| status.spec_digest.as_ref());
-    known.is_some_and(|known| *known == digest(spec))
+    known.is_some_and(|known| *known == digest(&cluster.defaults().filled(spec)))
 }
 
 /// Returns `status.specDigest`. It omits what takes effect whichever spec is in force.

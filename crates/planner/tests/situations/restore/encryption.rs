@@ -16,7 +16,7 @@ use crate::situations::settled;
 
 fn recreated(was_hardened: bool, step: Option<RotationStep>) -> World {
     let effective = |hardened| {
-        let class = json!({ "template": { "security": { "hardened": hardened } } });
+        let class = json!({ "template": { "security": { "hardened": hardened }, "controlPlane": { "encryptionAtRest": false } } });
         Site::new(&class).create_equal("g")
     };
     let mut old = settled(effective(was_hardened));

@@ -53,7 +53,9 @@ fn frozen() -> World {
 
 fn groups(world: &World) -> Vec<String> {
     let bound = world.bound_groups().into_iter();
-    bound.map(|own| own.replace("cluster-admin/", "")).collect()
+    bound
+        .map(|own| own.replace("cluster-admin/oidc:", ""))
+        .collect()
 }
 
 #[test]

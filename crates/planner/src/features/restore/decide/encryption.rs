@@ -27,9 +27,7 @@ impl Restore<'_> {
     fn next_key_action(&self) -> Option<Action> {
         let (context, desired) = (self.context, self.context.desired);
         // Any other missing key has encrypted data, and must be restored.
-        if self.has_guest()
-            || !desired.control_plane.encryption_at_rest
-            || !record::is_unencrypted(context)
+        if self.has_guest() || !desired.control_plane.encrypts() || !record::is_unencrypted(context)
         {
             return None;
         }

@@ -21,7 +21,10 @@ const ISSUER: &str = "https://issuer.example";
 pub(crate) async fn recreate_with_immutable_changes(env: &TestEnv) -> Result<()> {
     let cluster = &Cluster::new(env, NAMESPACE, "changed");
     cluster
-        .apply(1, &json!({ "controlPlane": { "replicas": 1 } }))
+        .apply(
+            1,
+            &json!({ "controlPlane": { "replicas": 1, "encryptionAtRest": false } }),
+        )
         .await?;
     cluster.settle().await?;
     let volume = provision(cluster, None).await?;
