@@ -118,7 +118,9 @@ async fn rollback_holds_a_new_guest(env: &TestEnv) -> Result<()> {
         )
         .await?;
     upgrade(env, &[]).await?;
-    cluster.wait_for_condition("Accepted", "True", "").await?;
+    cluster
+        .wait_for_condition("Accepted", "True", "Settled")
+        .await?;
     cluster.wait_until_healthy(1, 1).await?;
     let recorded = cluster.get().await?.status.unwrap_or_default().defaults;
     ensure!(
