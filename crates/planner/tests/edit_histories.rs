@@ -326,7 +326,7 @@ impl History {
         );
         for grant in bound.difference(&groups(newest)) {
             assert!(
-                named.contains(&format!("group {}", &grant["edit/".len()..])),
+                named.contains(&format!("group {}", &grant["edit/oidc:".len()..])),
                 "{grant}: {named}"
             );
         }

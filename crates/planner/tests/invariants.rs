@@ -185,7 +185,7 @@ fn check_invariants(world: &World) -> Result<(), TestCaseError> {
     Ok(())
 }
 
-/// An evicted machine stays ready until it has stopped or migrated, and the first backup and a class's
+/// An evicted or deleted machine stays ready until it has stopped or migrated, and the first backup and a class's
 /// rollout begin only once the guest is ready.
 fn settles(world: &mut World, max_ticks: u32) -> bool {
     for _ in 0..max_ticks {
@@ -195,6 +195,7 @@ fn settles(world: &mut World, max_ticks: u32) -> bool {
             return false;
         }
         if observed.vmis.values().all(|vmi| !vmi.meta.deleting)
+            && observed.vms.values().all(|vm| !vm.meta.deleting)
             && observed
                 .migrations
                 .values()
