@@ -2,7 +2,10 @@
 .items |= map(
   select(.metadata.ownerReferences == null and .metadata.name != "kube-root-ca.crt")
   | del(.status)
-  | .metadata |= {name, namespace, labels}
+  | .metadata |= {name, namespace, labels, annotations: (.annotations // {})}
+  # Other annotations stay, because they can restrict a load balancer.
+  | .metadata.annotations |= with_entries(select(.key
+      | test("^(kubectl|deployment|pv|volume)[.].*kubernetes[.]io/|external-dns|balancer-?ips?$|ipam.*ips$|shared-ip|sharing-key"; "i") | not))
   | if .kind == "Service" then
       del(.spec | .clusterIPs, .loadBalancerIP, .externalIPs, .healthCheckNodePort, .ports[]?.nodePort, (.clusterIP | select(. != "None")))
     elif .kind == "PersistentVolumeClaim" then del(.spec | .volumeName, .dataSource, .dataSourceRef)

@@ -30,6 +30,7 @@ kubectl guestcluster kubeconfig prod -n tenant-a > prod.kubeconfig
 guest create namespace shop
 guest -n shop create deployment web --image=web --replicas=0
 guest -n shop expose deployment web --port=80 --type=NodePort
+guest -n shop annotate service web service.beta.kubernetes.io/aws-load-balancer-internal=true
 guest -n shop create secret generic password --from-literal=value=production
 kubectl -n tenant-a get guestcluster prod -o json | jq -f examples/staging/guest.jq | kubectl -n tenant-a create -f -
 kubectl -n tenant-a wait --for=condition=Ready --timeout=15m guestcluster/staging
@@ -37,7 +38,7 @@ kubectl guestcluster kubeconfig staging -n tenant-a > staging.kubeconfig
 kubectl --kubeconfig staging.kubeconfig create namespace shop
 kubectl --kubeconfig prod.kubeconfig -n shop get deploy,sts,ds,cronjob,svc,cm,sa,role,rolebinding,pvc,hpa,pdb,netpol -o json \
 	| jq -f examples/staging/applications.jq | kubectl --kubeconfig staging.kubeconfig apply -f -
-kubectl --kubeconfig staging.kubeconfig -n shop get deploy/web svc/web
+kubectl --kubeconfig staging.kubeconfig -n shop get deploy/web svc/web -o yaml | has load-balancer-internal
 refused kubectl --kubeconfig staging.kubeconfig -n shop get secret password | has NotFound
 [ "$(field secret/prod-ca '.data.tls\.crt')" != "$(field secret/staging-ca '.data.tls\.crt')" ]
 kubectl -n tenant-a delete guestcluster staging
