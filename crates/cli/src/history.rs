@@ -19,6 +19,10 @@ use crate::guests::{self, object_name};
 use crate::output::Format;
 use crate::plan::diff::{self, FieldChange};
 
+/// The field manager of an undo, and the start of its change cause.
+pub const PLUGIN: &str = "kubectl-guestcluster";
+pub const UNDO_CAUSE: &str = "undo to ";
+
 /// List a guest's last ten revisions, and what each changed.
 ///
 /// A revision holds the version, images, node settings, control plane and pools.
@@ -96,15 +100,15 @@ pub async fn read(client: &Client, guest: &ResolvedGuest) -> Result<Vec<Revision
 
 fn history(guest: &ResolvedGuest, revisions: &[Revision]) -> History {
     let earlier = std::iter::once(None).chain(revisions.iter().map(|own| Some(&own.content)));
-    let waiting = guest.candidate().zip(guest.revision());
     History {
         revisions: revisions
             .iter()
             .zip(earlier)
             .map(|(own, before)| entry(own, before))
             .collect(),
-        waiting: waiting
-            .map(|(new, old)| diff::changes(&machines(old), &machines(new)))
+        waiting: guest
+            .candidate()
+            .map(|new| diff::changes(&machines(&guest.running), &machines(new)))
             .unwrap_or_default(),
     }
 }
@@ -135,7 +139,11 @@ fn entry(own: &Revision, before: Option<&Content>) -> Entry {
         time: own.metadata.creation_timestamp().map(|time| time.0),
         field_manager: annotation(FIELD_MANAGER)
             .or_else(|| (!is_edited).then(|| labels::OPERATOR.to_owned())),
-        change_cause: annotation(CHANGE_CAUSE),
+        // The annotation of an undo stays on the guest through later edits.
+        change_cause: annotation(CHANGE_CAUSE).filter(|cause| {
+            !cause.starts_with(UNDO_CAUSE)
+                || annotation(FIELD_MANAGER).is_some_and(|own| own == PLUGIN)
+        }),
         changes: changes.collect(),
     }
 }
@@ -196,6 +204,21 @@ pub mod tests {
             content: from_value(content).unwrap(),
             metadata: from_value(json!({ "metadata": metadata, "revision": number })).unwrap(),
         }
+    }
+
+    #[test]
+    fn omits_applied_growth_and_the_cause_of_an_earlier_undo() {
+        let (mut later, mut grown) = (revision(2, json!({ "spec": spec(4) })), spec(8));
+        later
+            .metadata
+            .annotations_mut()
+            .insert(CHANGE_CAUSE.to_owned(), "undo to revision 1".to_owned());
+        grown["workers"][0]["replicas"] = json!(2);
+        let text = text(&history(&guest(&grown, &spec(4)), &[later]));
+        assert!(
+            text.contains("cpu") && !text.contains("replicas") && !text.contains("undo"),
+            "{text}"
+        );
     }
 
     #[test]

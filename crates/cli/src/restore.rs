@@ -1,6 +1,6 @@
 //! `kubectl guestcluster restore`: requests a restore and follows its progress.
 
-mod access;
+pub mod access;
 mod choice;
 mod precaution;
 mod progress;

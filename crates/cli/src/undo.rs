@@ -9,7 +9,7 @@ use guestcluster_planner::fleet::preview::{Change, preview};
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::history::CHANGE_CAUSE;
 use guestcluster_planner::model::resolved::ResolvedGuest;
-use guestcluster_planner::model::revision::halves::{join, machines};
+use guestcluster_planner::model::revision::halves::{grown, join, machines};
 use guestcluster_runtime::clock::now;
 use guestcluster_runtime::store::NamespacedName;
 use kube::api::{Patch, PatchParams};
@@ -22,6 +22,7 @@ use crate::guests::{self, object_name};
 use crate::history::{self, Revision};
 use crate::output::{self, section, warn};
 use crate::plan::{self, cost, diff, dry_run};
+use crate::restore::access;
 
 /// Return a guest's version, images, node settings, control plane and pools to an earlier revision.
 ///
@@ -60,6 +61,7 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
     let changes: Vec<_> = changes.iter().map(ToString::to_string).collect();
     warn(section(&format!("Returning to {goal}"), &changes).trim_start());
     let mut patch = json!({ "spec": merge_patch(&json!(*guest.requested), &json!(spec)) });
+    warn(format!("{}\n", access::of_revert(&guest, &patch)).trim_start());
     let checked = Box::pin(check(&client, &guest, &patch, spec, options.dry_run)).await;
     checked.with_context(|| format!("cannot return to {goal}"))?;
     if options.dry_run {
@@ -74,10 +76,9 @@ pub async fn run(connection: &Connection, options: &Options) -> Result<()> {
         (live.uid(), live.metadata.generation) == (guest.uid(), guest.metadata.generation),
         "the spec was edited meanwhile: run the command again"
     );
-    patch["metadata"] =
-        json!({ "uid": guest.uid(), "annotations": { CHANGE_CAUSE: format!("undo to {goal}") } });
+    patch["metadata"] = json!({ "uid": guest.uid(), "annotations": { CHANGE_CAUSE: format!("{}{goal}", history::UNDO_CAUSE) } });
     let params = PatchParams {
-        field_manager: Some("kubectl-guestcluster".to_owned()),
+        field_manager: Some(history::PLUGIN.to_owned()),
         ..PatchParams::default()
     };
     let api = Api::<GuestCluster>::namespaced(client, namespace);
@@ -106,14 +107,13 @@ fn target(
         guest.defaults().omit(&mut spec, &guest.requested);
         spec
     };
+    let drops_waiting = number.is_none() && guest.candidate().is_some();
     // A recreated guest has no stored revision until its control plane runs.
-    if let Some(running) = guest
-        .revision()
-        .filter(|_| number.is_none() && !has_class && guest.candidate().is_some())
-    {
+    if drops_waiting && !has_class {
+        let running = as_written(GuestClusterSpec::clone(&guest.running));
         return Ok((
             "the running revision".to_owned(),
-            join(&guest.requested, &as_written(running.as_ref().clone())),
+            join(&guest.requested, &running),
         ));
     }
     let written = |own: &Revision| {
@@ -143,7 +143,15 @@ fn target(
     {
         bail!("{goal} is stored only merged with class {class}: choose another with --to-revision");
     }
-    Ok((goal, join(&guest.requested, &written(revision))))
+    let mut spec = written(revision);
+    if drops_waiting {
+        // No revision has the groups that are bound now, nor the growth that has applied.
+        spec.security
+            .group_bindings
+            .clone_from(&guest.running.security.group_bindings);
+        spec = grown(spec, &guest.running);
+    }
+    Ok((goal, join(&guest.requested, &spec)))
 }
 
 /// Shows the cost, and fails if the API server or the operator would refuse the patch.
@@ -232,6 +240,37 @@ mod tests {
                 .to_string()
                 .contains("not stored")
         );
+    }
+
+    #[test]
+    fn dropping_a_waiting_edit_keeps_the_growth_and_the_bound_groups() {
+        let with = |cpu, replicas, client: &str| {
+            let mut spec = spec(cpu);
+            spec["workers"][0]["replicas"] = json!(replicas);
+            spec["controlPlane"] =
+                json!({ "oidc": { "issuerURL": "https://a.example", "clientID": client } });
+            spec["security"] =
+                json!({ "groupBindings": [{ "group": "ops", "clusterRole": "edit" }] });
+            spec
+        };
+        let (old, new) = (with(4, 1, "old"), with(8, 2, "new"));
+        let half = machines(&serde_json::from_value(old.clone()).unwrap());
+        let stored = [revision(1, json!({ "spec": half, "requested": half }))];
+        let mut guest = guest(&new, &old);
+        for class in [json!(null), json!({ "name": "standard" })] {
+            std::sync::Arc::make_mut(&mut guest.requested).class_ref =
+                serde_json::from_value(class).unwrap();
+            let (_, goal) = target(&guest, &stored, None).unwrap();
+            let pool = &goal.workers[0];
+            assert_eq!(
+                (
+                    pool.machine.cpu,
+                    pool.replicas,
+                    goal.security.group_bindings.len()
+                ),
+                (4, 2, 1)
+            );
+        }
     }
 
     #[test]

@@ -108,13 +108,11 @@ pub(super) fn same_encryption() -> Rule {
 pub(super) fn same_encryption_with_hardening() -> Rule {
     let [new, old] = ["self", "oldSelf"].map(|object| {
         let own = format!("{object}.spec.security");
-        format!(
-            "({} || (has({own}) && has({own}.hardened) && {own}.hardened))",
-            encrypts(object)
-        )
+        format!("(has({own}) && has({own}.hardened) && {own}.hardened)")
     });
-    Rule::new(format!("has(self.spec.classRef) || has(oldSelf.spec.classRef) || {new} == {old}"))
-        .field_path(".spec")
+    let has_class = "has(self.spec.classRef) || has(oldSelf.spec.classRef)";
+    Rule::new(format!("{has_class} || {new} == {old} || {}", encrypts("oldSelf")))
+    .field_path(".spec")
         .message(&*or_recreate(
         "security.hardened includes encryption at rest, which is immutable: keep its value, or create a new \
          cluster. The plugin's create leaves it out with --no-hardening. If a class had set it, add classRef again, and set it in the edit that removes classRef",

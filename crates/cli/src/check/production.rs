@@ -84,9 +84,29 @@ fn evaluate(guest: &ResolvedGuest) -> Vec<Finding> {
             ),
         ),
     ];
-    let all = outcomes.into_iter().chain(data(spec)).chain(access(spec));
+    let all = outcomes
+        .into_iter()
+        .chain(data(spec))
+        .chain(access(spec))
+        .chain(unfinished(guest));
     all.map(|(check, outcome)| Finding { check, outcome })
         .collect()
+}
+
+fn unfinished(guest: &ResolvedGuest) -> impl Iterator<Item = (&'static str, Outcome)> {
+    let paused = guest.running.paused.then(|| {
+        (
+            "paused",
+            Outcome::fail("nothing repairs the guest", "remove spec.paused"),
+        )
+    });
+    let credentials = guest
+        .condition(ConditionType::CredentialsUpToDate)
+        .filter(|own| own.status == "False");
+    let fix = "finish that rollout or rotation";
+    paused
+        .into_iter()
+        .chain(credentials.map(|own| ("credentials", Outcome::warn(&own.message, fix))))
 }
 
 fn control_plane(spec: &GuestClusterSpec) -> Outcome {

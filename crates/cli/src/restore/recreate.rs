@@ -62,7 +62,8 @@ impl Command<'_> {
             "{}\n{}{}",
             source.summary,
             waiting_note(&saved, keeps_waiting),
-            self.warning(&manifest).await
+            self.warning(&manifest, &json!(keeps_waiting.then_some(&*saved.running)))
+                .await
         );
         if self.confirm(&warning, &manifest)? {
             let spec = match self.options.patch {
@@ -80,7 +81,7 @@ impl Command<'_> {
         Ok(FIRST_ID)
     }
 
-    pub(super) async fn warning(&self, manifest: &Value) -> String {
+    pub(super) async fn warning(&self, manifest: &Value, revision: &Value) -> String {
         let spec = &manifest["spec"];
         let template = self.class(spec).await.map(|own| json!(own.spec.template));
         format!(
@@ -89,7 +90,7 @@ impl Command<'_> {
              The guest gets a new kubeconfig, so fetch it again afterwards.\n\
              The original must not be running anywhere: both would accept the same \
              credentials and run the same jobs.\n{}",
-            access::of_recreation(spec, template.as_ref())
+            access::of_recreation(spec, template.as_ref(), revision)
         )
     }
 
@@ -225,7 +226,7 @@ fn waiting_note(saved: &ResolvedGuest, keeps_waiting: bool) -> String {
     match saved.candidate() {
         None => String::new(),
         Some(_) if keeps_waiting => format!(
-            "The edit of {fields} was waiting, and waits again. To drop it, run `kubectl guestcluster undo`.\n"
+            "The edit of {fields} was waiting, and waits again. To drop it, revert it in the spec.\n"
         ),
         Some(_) if *version == saved.running.version => {
             format!("The edit of {fields} was waiting, and applies to the new machines.\n")

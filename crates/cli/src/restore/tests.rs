@@ -305,7 +305,7 @@ async fn recreation_lists_the_access_that_returns() {
     ] {
         let patch = json!({ "spec": spec });
         let manifest = recreate::manifest(&header, RestoreRequest::default(), Some(&patch));
-        let text = command.warning(&manifest.unwrap()).await;
+        let text = command.warning(&manifest.unwrap(), &Value::Null).await;
         assert_eq!(lines.map(|line| text.contains(line)), expected, "{text}");
     }
 }

@@ -13,6 +13,7 @@ fn checks(spec: &Value, conditions: &str, result: Status) -> String {
         "CapacityAvailable",
         "BackupHealthy",
         "NetworkIsolated",
+        "CredentialsUpToDate",
     ]
     .map(condition);
     let guest = json!({ "metadata": { "name": "a" }, "spec": spec, "status": { "conditions": conditions } });
@@ -44,6 +45,10 @@ fn the_production_example_lacks_only_backups() {
     }
     assert_eq!(checks(&spec, "False", Status::Fail), "ready backups");
     assert_eq!(
+        checks(&spec, "False", Status::Warn),
+        "spare-host isolation credentials"
+    );
+    assert_eq!(
         checks(&spec, "Unknown", Status::Unknown),
         "ready spare-host backups isolation"
     );
@@ -51,10 +56,10 @@ fn the_production_example_lacks_only_backups() {
 
 #[test]
 fn a_lab_guest_fails() {
-    let spec = json!({ "version": "v1.36.3", "profile": "Lab", "controlPlane": { "endpoint": { "sourceRanges": ["0.0.0.0/0"] } } });
+    let spec = json!({ "version": "v1.36.3", "profile": "Lab", "paused": true, "controlPlane": { "endpoint": { "sourceRanges": ["0.0.0.0/0"] } } });
     assert_eq!(
         checks(&spec, "True", Status::Fail),
-        "control-plane protection backups"
+        "control-plane protection backups paused"
     );
     assert_eq!(
         checks(&spec, "True", Status::Warn),

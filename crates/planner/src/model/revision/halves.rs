@@ -65,7 +65,7 @@ pub fn machines(spec: &GuestClusterSpec) -> GuestClusterSpec {
 }
 
 /// Lets the running pools grow to their newest sizes. The result is never stored.
-pub(crate) fn grown(mut running: GuestClusterSpec, newest: &GuestClusterSpec) -> GuestClusterSpec {
+pub fn grown(mut running: GuestClusterSpec, newest: &GuestClusterSpec) -> GuestClusterSpec {
     for own in &mut running.workers {
         let Some(new) = pool(newest, &own.name) else {
             continue;
