@@ -96,6 +96,10 @@
 - cases: ["workers[]*Beside(RestorePatch", classRef*Beside(RestorePatch]
   lines: [MachineSet prod.elastic/metadata/annotations]
 
+# One of those edits also limits the control-plane machines that the restore builds.
+- cases: ["workers[].maxPerHost*Beside(RestorePatch"]
+  lines: [prod-cp-N*/template-hash, prod-cp-N/spec/template/spec/topologySpreadConstraints]
+
 # The edits that it applies decide whether the pool can live-migrate.
 - cases:
     - "devices[].deviceName set Beside(RestorePatch"

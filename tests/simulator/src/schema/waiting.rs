@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use guestcluster_api::defaults::Defaults;
 use guestcluster_api::updates::Effect;
 use guestcluster_planner::fleet::upkeep::rollout_progress;
 use serde_json::{Value, json};
@@ -12,12 +13,15 @@ use super::{Edit, Origin};
 use crate::pairs::{Operation, run, settle};
 use crate::world::{Contents, ELASTIC_POOL, ReconcileFault, Step, World};
 
-/// Returns where the edit can be made, if it waits. Scaling and the removal of a provider do not.
+/// Returns where the edit can be made, if it waits. Scaling, the removal of a provider, and writing out
+/// a default do not.
 pub(super) fn origins(edit: &Edit) -> Vec<Origin> {
     let [had, has] =
         [&edit.before, &edit.after].map(|spec| !spec["controlPlane"]["oidc"].is_null());
     let [old, new] = [&edit.before, &edit.after].map(|json| spec(json).workers.len());
+    let filled = |json| Defaults::for_new_guest(&spec(json)).filled(&spec(json));
     if Effect::of(&edit.field) != Some(Effect::Rollout)
+        || filled(&edit.before) == filled(&edit.after)
         || edit.is_refused()
         || (had && !has)
         || old != new

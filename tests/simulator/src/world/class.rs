@@ -18,7 +18,7 @@ use super::{Fault, World};
 
 pub(super) const CLASS: &str = "standard";
 /// Everything that steps and waiting edits set.
-const OVERRIDES: [&str; 22] = [
+const OVERRIDES: [&str; 23] = [
     "addons",
     "backup",
     "loadBalancers",
@@ -38,6 +38,7 @@ const OVERRIDES: [&str; 22] = [
     "workers[].devices",
     "workers[].image",
     "workers[].machine",
+    "workers[].maxPerHost",
     "workers[].node",
     "workers[].placement",
     "workers[].rollout",
