@@ -6,11 +6,12 @@ use kube::ResourceExt;
 use serde_json::json;
 
 use super::restore::{back_up, restore};
-use super::schedule::{ensure_fails, path};
+use super::schedule::{TIMEOUT, ensure_fails, path};
 use super::{guest, storage};
 use crate::cluster::Cluster;
 use crate::env::TestEnv;
 use crate::kubectl::kubectl;
+use crate::wait::until;
 
 /// Each refusal names its cause, and no machine restarts.
 pub async fn refuse_bad_restores(env: &TestEnv) -> Result<()> {
@@ -64,7 +65,11 @@ pub async fn refuse_bad_restores(env: &TestEnv) -> Result<()> {
         std::fs::write(&file, content)?;
         ensure_fails(restore(cluster, &["--backup=refused"]).await, "is damaged")?;
     }
-    ensure!(vmis().await? == before, "a machine was restarted");
+    // A machine that booted during the last verification may still be stopping.
+    until("only the earlier VMIs run", TIMEOUT, || async {
+        Ok((vmis().await? == before).then_some(()))
+    })
+    .await?;
     cluster.wait_until_healthy(1, 1).await
 }
 
