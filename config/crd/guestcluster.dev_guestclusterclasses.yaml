@@ -583,6 +583,14 @@ spec:
                         x-kubernetes-list-map-keys:
                         - name
                         x-kubernetes-list-type: map
+                      metricsServer:
+                        nullable: true
+                        type: boolean
+                      metricsServerImage:
+                        maxLength: 500
+                        nullable: true
+                        pattern: ^[-A-Za-z0-9._:/@]+$
+                        type: string
                       networkPoliciesImage:
                         maxLength: 500
                         nullable: true
@@ -633,6 +641,9 @@ spec:
                                 type: boolean
                             type: object
                         type: object
+                      enabled:
+                        nullable: true
+                        type: boolean
                       keep:
                         format: int64
                         maximum: 200.0
@@ -657,6 +668,7 @@ spec:
                       suspend:
                         type: boolean
                       volumeSnapshots:
+                        nullable: true
                         type: boolean
                     type: object
                   capacityPolicy:
@@ -1995,6 +2007,7 @@ spec:
                         type: boolean
                       kubeletCertificates:
                         enum:
+                        - SelfSigned
                         - Signed
                         - Verified
                         nullable: true

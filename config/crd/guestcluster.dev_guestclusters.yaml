@@ -125,6 +125,16 @@ spec:
                     x-kubernetes-list-map-keys:
                     - name
                     x-kubernetes-list-type: map
+                  metricsServer:
+                    description: "Run metrics-server, for `kubectl top` and Pod autoscaling. It needs signed\n`security.kubeletCertificates`. Default: true if `status.defaults` says so, as for a new guest."
+                    nullable: true
+                    type: boolean
+                  metricsServerImage:
+                    description: Overrides the image of metrics-server. A change is applied in place.
+                    maxLength: 500
+                    nullable: true
+                    pattern: ^[-A-Za-z0-9._:/@]+$
+                    type: string
                   networkPoliciesImage:
                     description: Overrides the image of kube-network-policies. A change is applied in place.
                     maxLength: 500
@@ -138,15 +148,15 @@ spec:
                 - message: "kubeProxy is immutable, because only kubeadm init installs it: create a new cluster"
                   rule: (!has(self.kubeProxy) || self.kubeProxy) == (!has(oldSelf.kubeProxy) || oldSelf.kubeProxy)
               backup:
-                description: "Encrypted backups of etcd, the CAs and this spec. Default: no backups."
+                description: "Encrypted backups of etcd, the CAs and this spec. Default: daily if `status.defaults` says so, as\nfor a new guest, and the profile is `Production`."
                 nullable: true
                 properties:
                   beforeUpgrade:
                     default: true
-                    description: Start a Kubernetes upgrade only after a new backup has completed.
+                    description: Start a Kubernetes upgrade only after a new backup has completed or, without `destination`, failed.
                     type: boolean
                   destination:
-                    description: "Where new backups are stored: exactly one of `pvc` and `s3`."
+                    description: "Where new backups are stored: exactly one of `pvc` and `s3`. Default: the PVC\n`<cluster>.backups`, which is deleted with the guest unless it has a manual backup."
                     properties:
                       pvc:
                         description: A PVC in the guest's namespace.
@@ -205,6 +215,10 @@ spec:
                     x-kubernetes-validations:
                     - message: a destination needs exactly one of pvc and s3
                       rule: has(self.pvc) != has(self.s3)
+                  enabled:
+                    description: "Set to false to have no backups. Those that exist stay. Default: true."
+                    nullable: true
+                    type: boolean
                   keep:
                     default: 12
                     description: Number of scheduled backups to keep. The newest that passed a rehearsal is always kept.
@@ -213,7 +227,7 @@ spec:
                     minimum: 1.0
                     type: integer
                   keySecret:
-                    description: "Secret with the output of `age-keygen` under the key `identity`, labelled\n`guestcluster.dev/backup-storage=true`. Keep a copy outside the cluster."
+                    description: "Secret with the output of `age-keygen` under the key `identity`, labelled\n`guestcluster.dev/backup-storage=true`. Keep a copy outside the cluster. Required with\n`destination`."
                     maxLength: 253
                     pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     type: string
@@ -238,12 +252,13 @@ spec:
                     description: Stop scheduled backups and retention. Other backups and rehearsals still run.
                     type: boolean
                   volumeSnapshots:
-                    description: "Also snapshot the guest's PersistentVolumes. The snapshots are crash-consistent, and stay on\nthe infrastructure cluster's storage."
+                    description: "Also snapshot the guest's PersistentVolumes. The snapshots are crash-consistent, and stay on\nthe infrastructure cluster's storage. Default: false with `destination`, otherwise true if\nthat storage has a default VolumeSnapshotClass."
+                    nullable: true
                     type: boolean
-                required:
-                - destination
-                - keySecret
                 type: object
+                x-kubernetes-validations:
+                - message: set both destination and keySecret, or neither for a PVC and a key that the operator creates
+                  rule: has(self.destination) == has(self.keySecret)
               capacityPolicy:
                 default: Warn
                 description: "What to do if the N+1 check fails, meaning that a host failure would leave machines\nunschedulable. `Enforce`: add no machine that would fail the check. `Warn`: only report it\nin the `CapacityAvailable` condition. `Ignore`: do neither. Existing machines are never\naffected."
@@ -2252,6 +2267,7 @@ spec:
                   kubeletCertificates:
                     description: The serving certificates of kubelets.
                     enum:
+                    - SelfSigned
                     - Signed
                     - Verified
                     nullable: true
@@ -2296,11 +2312,11 @@ spec:
                 - message: version must be a Kubernetes release from v1.31 on, such as v1.36.3
                   rule: self.matches('^v1[.](3[1-9]|[4-9][0-9])([.](0|[1-9][0-9]*))?$')
               volumes:
-                description: "PersistentVolumes for the guest's workloads, through KubeVirt's CSI driver. Default: none."
+                description: "PersistentVolumes for the guest's workloads, through KubeVirt's CSI driver. Default: enabled if\n`status.defaults` says so, as for a new guest."
                 nullable: true
                 properties:
                   enabled:
-                    description: "Deploy the driver and its StorageClasses. Once disabled, the driver stays until the last\nvolume is deleted."
+                    description: "Deploy the driver and its StorageClasses, once the site can provide a volume. Once disabled, the driver stays until the last\nvolume is deleted."
                     type: boolean
                   snapshots:
                     description: "Serve VolumeSnapshots in the guest. Once disabled, their controllers stay until the last\nsnapshot is deleted."

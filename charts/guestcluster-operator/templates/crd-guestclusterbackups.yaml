@@ -49,7 +49,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: One backup of a guest cluster. It outlives the guest, and its file outlives this object.
+        description: One backup of a guest cluster. Its file outlives this object.
         properties:
           spec:
             description: One backup of a guest cluster.
@@ -353,6 +353,11 @@ spec:
                     nullable: true
                     type: integer
                 type: object
+              volumesLeftOut:
+                description: Number of the CSI driver's volumes, if the backup takes no snapshots of them.
+                format: int64
+                minimum: 0.0
+                type: integer
             type: object
         required:
         - spec

@@ -585,6 +585,14 @@ spec:
                         x-kubernetes-list-map-keys:
                         - name
                         x-kubernetes-list-type: map
+                      metricsServer:
+                        nullable: true
+                        type: boolean
+                      metricsServerImage:
+                        maxLength: 500
+                        nullable: true
+                        pattern: ^[-A-Za-z0-9._:/@]+$
+                        type: string
                       networkPoliciesImage:
                         maxLength: 500
                         nullable: true
@@ -635,6 +643,9 @@ spec:
                                 type: boolean
                             type: object
                         type: object
+                      enabled:
+                        nullable: true
+                        type: boolean
                       keep:
                         format: int64
                         maximum: 200.0
@@ -659,6 +670,7 @@ spec:
                       suspend:
                         type: boolean
                       volumeSnapshots:
+                        nullable: true
                         type: boolean
                     type: object
                   capacityPolicy:
@@ -1997,6 +2009,7 @@ spec:
                         type: boolean
                       kubeletCertificates:
                         enum:
+                        - SelfSigned
                         - Signed
                         - Verified
                         nullable: true

@@ -64,6 +64,8 @@
       expression: params.metadata.?labels.orValue({})
     - name: annotations
       expression: params.metadata.?annotations.orValue({})
+    - name: goesWithGuest
+      expression: params.metadata.?ownerReferences.orValue([]).exists(owner, owner.kind == 'GuestCluster')
   validations:
     - expression: >-
         !({{ replace "\n " "" .lasting }}) ||
@@ -162,11 +164,11 @@
     "lasting" "!has(params.metadata.ownerReferences)")
   (dict "name" "namespace-backup-keys" "spec" $namespace "params" $secrets "selector" $backups
     "why" "which holds a backup key"
-    "lasting" "params.?data.?identity.hasValue()")
+    "lasting" "params.?data.?identity.hasValue() && !variables.goesWithGuest")
   (dict "name" "namespace-disks" "spec" $namespace "params" (dict "apiVersion" "v1" "kind" "PersistentVolumeClaim")
     "why" "which holds backups or a retained disk"
     "lasting" `!has(params.metadata.deletionTimestamp) && ('guestcluster.dev/retained' in variables.labels ||
-  variables.labels[?'guestcluster.dev/backup-storage'].orValue('') == 'true')`)
+  variables.labels[?'guestcluster.dev/backup-storage'].orValue('') == 'true' && !variables.goesWithGuest)`)
   (dict "name" "namespace-volumes" "spec" $namespace "params" (dict "apiVersion" "cdi.kubevirt.io/v1beta1" "kind" "DataVolume")
     "why" "which is a retained volume"
     "lasting" `'guestcluster.dev/retained' in variables.annotations ||

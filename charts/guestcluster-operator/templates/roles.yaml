@@ -106,7 +106,7 @@ rules:
   - apiGroups: [""]
     resources: ["configmaps"]
     verbs: ["create", "patch"]
-  # find volumes, wait for deletion, label retained PVCs, hold a restore's snapshot
+  # find volumes, wait for deletion, label retained PVCs, hold backups and a restore's snapshot
   - apiGroups: [""]
     resources: ["persistentvolumeclaims"]
     verbs: ["get", "list", "watch", "create", "patch"]
@@ -198,6 +198,10 @@ rules:
   - apiGroups: ["storage.k8s.io"]
     resources: ["storageclasses"]
     verbs: ["get", "list", "watch"]
+  # check whether a backup can snapshot volumes
+  - apiGroups: ["snapshot.storage.k8s.io"]
+    resources: ["volumesnapshotclasses"]
+    verbs: ["list"]
   # detect overlapping CIDRs
   - apiGroups: ["networking.k8s.io"]
     resources: ["servicecidrs"]

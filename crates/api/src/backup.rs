@@ -10,7 +10,8 @@ use kube::{CustomResource, KubeSchema, ResourceExt as _};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::spec::schema::OBJECT_NAME;
+use crate::names;
+use crate::spec::schema::{OBJECT_NAME, is_default};
 
 /// Key of the age identity in the key Secret.
 pub const IDENTITY_KEY: &str = "identity";
@@ -49,14 +50,26 @@ pub(crate) const CRON_RULE: &str = "self.matches('^(@(yearly|annually|monthly|we
 pub(crate) const CRON_MESSAGE: &str =
     "write five cron fields, such as '0 3 * * *', or a macro such as @daily";
 
+/// Why a policy with only one of its two fields for storage is refused.
+pub const KEY_MESSAGE: &str =
+    "set both destination and keySecret, or neither for a PVC and a key that the operator creates";
+
 /// Backups of a guest's etcd, CAs and spec.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[x_kube(validation = Rule::new("has(self.destination) == has(self.keySecret)").message(KEY_MESSAGE))]
 #[serde(rename_all = "camelCase")]
 pub struct BackupPolicy {
-    /// Where new backups are stored: exactly one of `pvc` and `s3`.
+    /// Set to false to have no backups. Those that exist stay. Default: true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub enabled: Option<bool>,
+    /// Where new backups are stored: exactly one of `pvc` and `s3`. Default: the PVC
+    /// `<cluster>.backups`, which is deleted with the guest unless it has a manual backup.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub destination: Destination,
     /// Secret with the output of `age-keygen` under the key `identity`, labelled
-    /// `guestcluster.dev/backup-storage=true`. Keep a copy outside the cluster.
+    /// `guestcluster.dev/backup-storage=true`. Keep a copy outside the cluster. Required with
+    /// `destination`.
+    #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(length(max = 253), pattern(OBJECT_NAME))]
     pub key_secret: String,
     /// When to take backups, in CronJob syntax and UTC.
@@ -76,13 +89,54 @@ pub struct BackupPolicy {
     /// Stop scheduled backups and retention. Other backups and rehearsals still run.
     #[serde(default)]
     pub suspend: bool,
-    /// Start a Kubernetes upgrade only after a new backup has completed.
+    /// Start a Kubernetes upgrade only after a new backup has completed or, without `destination`, failed.
     #[serde(default = "default_before_upgrade")]
     pub before_upgrade: bool,
     /// Also snapshot the guest's PersistentVolumes. The snapshots are crash-consistent, and stay on
-    /// the infrastructure cluster's storage.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub volume_snapshots: bool,
+    /// the infrastructure cluster's storage. Default: false with `destination`, otherwise true if
+    /// that storage has a default VolumeSnapshotClass.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume_snapshots: Option<bool>,
+}
+
+impl BackupPolicy {
+    /// Returns the policy of a new guest that sets none.
+    pub(crate) fn daily() -> Self {
+        Self {
+            enabled: None,
+            destination: Destination::default(),
+            key_secret: String::new(),
+            schedule: "0 3 * * *".to_owned(),
+            rehearsal_schedule: "30 3 * * 0".to_owned(),
+            keep: 7,
+            suspend: false,
+            before_upgrade: true,
+            volume_snapshots: None,
+        }
+    }
+
+    /// Returns whether the operator provides the PVC and the key.
+    pub fn is_built_in(&self) -> bool {
+        is_default(&self.destination)
+    }
+
+    /// Returns whether backups snapshot the volumes, given whether the site can.
+    pub fn takes_snapshots(&self, is_possible: bool) -> bool {
+        self.volume_snapshots
+            .unwrap_or_else(|| self.is_built_in() && is_possible)
+    }
+
+    /// Returns where the backups of this guest go, without a file.
+    pub fn location(&self, cluster: &str) -> BackupLocation {
+        if self.is_built_in() {
+            return BackupLocation::built_in(cluster);
+        }
+        BackupLocation {
+            destination: self.destination.clone(),
+            key_secret: self.key_secret.clone(),
+            file: String::new(),
+        }
+    }
 }
 
 fn default_schedule() -> String {
@@ -168,6 +222,21 @@ pub struct BackupLocation {
     pub file: String,
 }
 
+impl BackupLocation {
+    /// Returns the PVC and the key that the operator provides, without a file.
+    pub fn built_in(cluster: &str) -> Self {
+        let name = names::backup_storage(cluster);
+        Self {
+            key_secret: name.clone(),
+            destination: Destination {
+                pvc: Some(PvcDestination { claim_name: name }),
+                s3: None,
+            },
+            file: String::new(),
+        }
+    }
+}
+
 /// One backup of a guest cluster.
 #[derive(CustomResource, KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[kube(
@@ -180,7 +249,7 @@ pub struct BackupLocation {
     namespaced,
     status = "GuestClusterBackupStatus",
     derive = "PartialEq",
-    doc = "One backup of a guest cluster. It outlives the guest, and its file outlives this object.",
+    doc = "One backup of a guest cluster. Its file outlives this object.",
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterName"),
     printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase"),
     printcolumn(name = "Version", type_ = "string", json_path = ".status.kubernetesVersion"),
@@ -274,6 +343,9 @@ pub struct GuestClusterBackupStatus {
     /// The snapshots of the guest's volumes, with `spec.backup.volumeSnapshots`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volumes: Option<VolumeSnapshots>,
+    /// Number of the CSI driver's volumes, if the backup takes no snapshots of them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub volumes_left_out: u32,
 }
 
 /// The volume snapshots of a backup. They are taken once its file is stored.

@@ -253,7 +253,7 @@ documented! {
     NetworkUnavailable,
     /// The address range of a secondary network has no free address for a new machine.
     AddressesExhausted,
-    /// `spec.backup` is not set.
+    /// `spec.backup` is not set, or is turned off.
     BackupNotConfigured,
     /// The last backup and the last rehearsal succeeded. The message has their times.
     BackupVerified,

@@ -2,7 +2,8 @@
 //!
 //! A default in the CRD would also reach stored guests, and replace their machines.
 
-use crate::spec::{GuestClusterSpec, MaxPerHostPolicy};
+use crate::backup::BackupPolicy;
+use crate::spec::{GuestClusterSpec, KubeletCertificates, MaxPerHostPolicy, Profile, Volumes};
 use crate::status::GuestClusterStatus;
 
 /// An entry of `status.defaults`. Each is stored, so a new value needs a new entry.
@@ -10,7 +11,20 @@ pub const ENCRYPTION: &str = "controlPlane.encryptionAtRest=true";
 const GROUPS_PREFIX: &str = "controlPlane.oidc.groupsPrefix=oidc:";
 const LOAD_BALANCERS: &str = "loadBalancers.enabled=true";
 const MAX_PER_HOST: &str = "maxPerHostPolicy=Enforce";
-const ALL: [&str; 4] = [ENCRYPTION, GROUPS_PREFIX, LOAD_BALANCERS, MAX_PER_HOST];
+const METRICS_SERVER: &str = "addons.metricsServer=true";
+const BACKUP: &str = "backup.enabled=true";
+const SIGNED_KUBELETS: &str = "security.kubeletCertificates=Signed";
+const VOLUMES: &str = "volumes.enabled=true";
+const ALL: [&str; 8] = [
+    METRICS_SERVER,
+    BACKUP,
+    ENCRYPTION,
+    GROUPS_PREFIX,
+    LOAD_BALANCERS,
+    MAX_PER_HOST,
+    SIGNED_KUBELETS,
+    VOLUMES,
+];
 
 /// The defaults of one guest. Other fields have those of release 0.3.0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -72,6 +86,24 @@ impl Defaults {
             }
             (LOAD_BALANCERS, _) => set(&mut spec.load_balancers.enabled, true),
             (MAX_PER_HOST, _) => set(&mut spec.max_per_host_policy, MaxPerHostPolicy::Enforce),
+            (METRICS_SERVER, _) => {
+                spec.security.kubelet_certificates != Some(KubeletCertificates::SelfSigned)
+                    && set(&mut spec.addons.metrics_server, true)
+            }
+            (BACKUP, _) => {
+                spec.profile == Profile::Production && set(&mut spec.backup, BackupPolicy::daily())
+            }
+            (SIGNED_KUBELETS, _) => {
+                let own = &mut spec.security;
+                !own.hardened && set(&mut own.kubelet_certificates, KubeletCertificates::Signed)
+            }
+            (VOLUMES, _) => set(
+                &mut spec.volumes,
+                Volumes {
+                    enabled: true,
+                    ..Volumes::default()
+                },
+            ),
             _ => false,
         };
         self.0.iter().copied().filter(is_filled).collect()
@@ -98,6 +130,15 @@ impl Defaults {
             .filter(|_| applies(GROUPS_PREFIX, has_no_prefix))
         {
             oidc.groups_prefix.take_if(|prefix| prefix == "oidc:");
+        }
+        if applies(
+            SIGNED_KUBELETS,
+            written.security.kubelet_certificates.is_none(),
+        ) && !spec.security.hardened
+        {
+            spec.security
+                .kubelet_certificates
+                .take_if(|own| *own == KubeletCertificates::Signed);
         }
         if applies(MAX_PER_HOST, written.max_per_host_policy.is_none()) {
             spec.max_per_host_policy

@@ -34,6 +34,11 @@ pub fn upload_claim(cluster: &str, sha256: &str) -> String {
     format!("{cluster}.upload-{sha256:.8}")
 }
 
+/// The PVC and the key Secret of backups without a destination.
+pub fn backup_storage(cluster: &str) -> String {
+    format!("{cluster}.backups")
+}
+
 /// Returns whether [`upload_claim`] gives this name.
 pub fn is_upload_claim(cluster: &str, name: &str) -> bool {
     name.starts_with(&upload_claim(cluster, ""))

@@ -195,7 +195,7 @@ pub const RULES: &[Rule] = &[
         "",
         &["persistentvolumeclaims"],
         &["get", "list", "watch", "create", "patch"],
-        "find volumes, wait for deletion, label retained PVCs, hold a restore's snapshot",
+        "find volumes, wait for deletion, label retained PVCs, hold backups and a restore's snapshot",
     ),
     rule(
         "",
@@ -323,6 +323,12 @@ pub const RULES: &[Rule] = &[
         &["storageclasses"],
         WATCH,
         "check that StorageClasses exist",
+    ),
+    rule(
+        "snapshot.storage.k8s.io",
+        &["volumesnapshotclasses"],
+        &["list"],
+        "check whether a backup can snapshot volumes",
     ),
     rule(
         "networking.k8s.io",

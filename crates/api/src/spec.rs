@@ -207,10 +207,12 @@ pub struct GuestClusterSpec {
     #[serde(default, skip_serializing_if = "is_default")]
     pub load_balancers: LoadBalancers,
 
-    /// PersistentVolumes for the guest's workloads, through KubeVirt's CSI driver. Default: none.
+    /// PersistentVolumes for the guest's workloads, through KubeVirt's CSI driver. Default: enabled if
+    /// `status.defaults` says so, as for a new guest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volumes: Option<Volumes>,
-    /// Encrypted backups of etcd, the CAs and this spec. Default: no backups.
+    /// Encrypted backups of etcd, the CAs and this spec. Default: daily if `status.defaults` says so, as
+    /// for a new guest, and the profile is `Production`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<crate::backup::BackupPolicy>,
 
@@ -264,6 +266,13 @@ impl GuestClusterSpec {
     /// Returns whether the guest's Secrets are encrypted in etcd.
     pub const fn encrypts_at_rest(&self) -> bool {
         self.control_plane.encrypts() || self.security.hardened
+    }
+
+    /// Returns `backup`, unless it is turned off.
+    pub fn backups(&self) -> Option<&crate::backup::BackupPolicy> {
+        self.backup
+            .as_ref()
+            .filter(|own| own.enabled != Some(false))
     }
 
     /// Returns `image`, and those of the pools.

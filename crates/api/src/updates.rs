@@ -140,6 +140,8 @@ const IN_PLACE: &[&str] = &[
 const POLICY: &[&str] = &[
     "addons.cni",
     "addons.manifests[].afterUpgrade",
+    "addons.metricsServer",
+    "addons.metricsServerImage",
     "addons.networkPoliciesImage",
     "backup",
     "capacityPolicy",

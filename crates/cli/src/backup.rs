@@ -149,8 +149,8 @@ async fn create(
 ) -> anyhow::Result<()> {
     let cluster = &request.cluster;
     ensure!(
-        guest.running.backup.is_some(),
-        "GuestCluster {cluster} has no backup destination: set spec.backup"
+        guest.running.backups().is_some(),
+        "GuestCluster {cluster} has no backups: set spec.backup.enabled to true"
     );
     ensure!(
         !guest.running.paused,

@@ -1,6 +1,10 @@
 //! Volume snapshots: `snapshot.storage.k8s.io/v1`.
 
-use kube::CustomResource;
+use std::borrow::Cow;
+
+use k8s_openapi::ClusterResourceScope;
+use kube::core::ObjectMeta;
+use kube::{CustomResource, Resource, ResourceExt};
 use serde::{Deserialize, Serialize};
 
 /// Spec of a VolumeSnapshot.
@@ -35,6 +39,53 @@ pub struct VolumeSnapshotStatus {
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
 struct Failure {
     message: Option<String>,
+}
+
+/// A VolumeSnapshotClass.
+#[derive(Deserialize, Clone, Debug, Default)]
+pub struct VolumeSnapshotClass {
+    metadata: ObjectMeta,
+    /// Name of the CSI driver.
+    pub driver: String,
+}
+
+impl VolumeSnapshotClass {
+    /// Returns whether its driver's snapshots use it if they name no class.
+    pub fn is_default(&self) -> bool {
+        let value = self
+            .annotations()
+            .get("snapshot.storage.kubernetes.io/is-default-class");
+        value.is_some_and(|value| value == "true")
+    }
+}
+
+impl Resource for VolumeSnapshotClass {
+    type DynamicType = ();
+    type Scope = ClusterResourceScope;
+
+    fn kind((): &()) -> Cow<'_, str> {
+        "VolumeSnapshotClass".into()
+    }
+
+    fn group((): &()) -> Cow<'_, str> {
+        VolumeSnapshot::group(&())
+    }
+
+    fn version((): &()) -> Cow<'_, str> {
+        VolumeSnapshot::version(&())
+    }
+
+    fn plural((): &()) -> Cow<'_, str> {
+        "volumesnapshotclasses".into()
+    }
+
+    fn meta(&self) -> &ObjectMeta {
+        &self.metadata
+    }
+
+    fn meta_mut(&mut self) -> &mut ObjectMeta {
+        &mut self.metadata
+    }
 }
 
 impl VolumeSnapshot {

@@ -12,6 +12,7 @@ pub(crate) mod flannel;
 mod hash;
 mod image;
 mod machine;
+pub(crate) mod metrics_server;
 mod migration;
 pub mod mirrors;
 mod mounts;

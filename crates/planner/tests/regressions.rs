@@ -542,3 +542,26 @@ fn does_not_migrate_a_machine_that_has_just_restarted() {
     assert!(world.observe().migrations.is_empty(), "{}", world.log());
     settle(&mut world);
 }
+
+/// The machine was released only by a probe of etcd. Without that in status, a failed probe made it
+/// a member to provision again, under a name that was used.
+#[test]
+fn deletes_no_leftovers_before_status_says_that_the_member_is_leaving() {
+    let mut world = settled(prod().control_plane(1));
+    world.step(Step::Scale(3));
+    run_until(&mut world, |world| {
+        world.observe().services.contains_key("prod-cp-3")
+    });
+    world.step(Step::Scale(1));
+    world.edit(|cluster| {
+        let machines = &mut cluster.status.as_mut().unwrap().control_plane.machines;
+        machines[2].leaving = Some("Surplus".to_owned());
+    });
+    let has_service = |world: &World| world.observe().services.contains_key("prod-cp-3");
+    world.reconcile(ReconcileFault::StatusLost);
+    assert!(has_service(&world), "{}", world.log());
+    world.reconcile(ReconcileFault::None);
+    world.reconcile(ReconcileFault::None);
+    assert!(!has_service(&world), "{}", world.log());
+    settle(&mut world);
+}

@@ -83,14 +83,8 @@ async fn restart_rotate_and_restore(env: &TestEnv) -> Result<()> {
 async fn create(cluster: &Cluster<'_>, registry: &Registry) -> Result<()> {
     let env = cluster.env;
     push_policy_engine(registry).await?;
-    let release = push_metrics_server(registry).await?;
-    let manifest = kubectl(env, &format!("kustomize {}", release.display())).await?;
-    ensure!(!manifest.contains("insecure-tls"), "{manifest}");
+    push_metrics_server(registry).await?;
     cluster.create_namespace().await?;
-    let addon = json!({ "metadata": { "labels": { "guestcluster.dev/addon": "true" } }, "data": { "all.yaml": manifest } });
-    cluster
-        .provide("ConfigMap", "metrics-server", addon)
-        .await?;
     let oidc = json!({
         "issuerURL": services::url(), "clientID": "guest", "ca": services::create_pki(env)?.issuer,
         "groupsClaim": "teams", "groupsPrefix": "sso:",
@@ -98,7 +92,6 @@ async fn create(cluster: &Cluster<'_>, registry: &Registry) -> Result<()> {
     let spec = json!({
         "controlPlane": { "replicas": 1, "oidc": oidc, "apiServer": { "extraArgs": { "oidc-signing-algs": "ES256" } } },
         "node": registry.node_settings("registry.k8s.io")?,
-        "addons": { "manifests": [{ "name": "metrics-server", "configMap": "metrics-server" }] },
         "loadBalancers": { "enabled": true, "fixedAddresses": true },
         "security": {
             "hardened": true,

@@ -2,6 +2,8 @@
 //!
 //! It must pass on a busy machine. Timeouts only detect hangs, and nothing asserts on speed.
 
+mod defaults;
+
 use anyhow::Context as _;
 use guestcluster_infra::servers::mirror::Mirror;
 use k8s_openapi::jiff::Timestamp;
@@ -21,6 +23,8 @@ pub fn scenarios() -> Vec<Scenario> {
     vec![
         scenario!(install::helm_install, prerequisite),
         scenario!(create, prerequisite),
+        scenario!(defaults::runs_an_ordinary_chart),
+        scenario!(defaults::is_backed_up),
         scenario!(restart, faults),
         scenario!(drain, faults),
         scenario!(replace, faults),
@@ -135,6 +139,7 @@ async fn delete(env: &TestEnv) -> anyhow::Result<()> {
     let cluster = cluster(env);
     cluster.delete().await?;
     guest::ensure_no_leftovers(&cluster).await?;
+    defaults::ensure_no_backups(&cluster).await?;
     if env.infra().is_ok() {
         let denied = Mark::START.denied(env)?;
         anyhow::ensure!(denied.is_empty(), "denied: {denied:?}");

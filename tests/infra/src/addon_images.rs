@@ -1,7 +1,7 @@
 //! Images of add-ons, with upstream's names and paths.
 
 use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::Result;
 use serde_json::json;
@@ -31,17 +31,11 @@ pub async fn push_policy_engine(registry: &Registry) -> Result<()> {
     .await
 }
 
-/// Pushes metrics-server, and returns the kustomization of its release.
-pub async fn push_metrics_server(registry: &Registry) -> Result<PathBuf> {
-    let (binary, source) = tools::ensure_metrics_server(&Progress::plain())?;
-    push(
-        registry,
-        "metrics-server/metrics-server:v0.8.1",
-        "metrics-server",
-        &binary,
-    )
-    .await?;
-    Ok(source.join("manifests/overlays/release"))
+/// Pushes metrics-server to such a mirror.
+pub async fn push_metrics_server(registry: &Registry) -> Result<()> {
+    let binary = tools::ensure_metrics_server(&Progress::plain())?;
+    let name = "metrics-server/metrics-server:v0.8.1";
+    push(registry, name, "metrics-server", &binary).await
 }
 
 async fn push(registry: &Registry, name: &str, path: &str, binary: &Path) -> Result<()> {

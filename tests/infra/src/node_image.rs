@@ -93,7 +93,7 @@ pub fn ensure(release: Release, progress: &Progress) -> Result<NodeImage> {
         previous,
         debian: debian::ensure(&cache, progress)?,
         binaries,
-        policy_engine: Some(tools::ensure_policy_engine(progress)?),
+        addons: containers::Addon::all(progress)?,
     };
     let dir = cache.ensure("node-images", &recipe.key()?, progress, |dir| {
         recipe.build(dir, progress)
@@ -138,8 +138,8 @@ struct Recipe {
     /// machine.
     previous: Option<(&'static str, Binaries)>,
     binaries: Binaries,
-    /// Its path contains its digest. A published image has none.
-    policy_engine: Option<PathBuf>,
+    /// Their paths contain their digests. A published image has none.
+    addons: Vec<containers::Addon>,
     debian: Debian,
 }
 
@@ -148,7 +148,7 @@ impl Recipe {
     fn key(&self) -> Result<Key> {
         Ok(KeyBuilder::default()
             .input("programs", &self.binaries.digest)
-            .input("policy-engine", format!("{:?}", self.policy_engine))
+            .input("addons", format!("{:?}", self.addons))
             .input(
                 "before",
                 self.previous
@@ -194,7 +194,7 @@ impl Recipe {
             &references,
             &proxies,
             containers::KubeProxy::Wrapped,
-            self.policy_engine.as_deref(),
+            &self.addons,
         )?;
         step.done(&mebibytes(fs::metadata(&images.archive)?.len()));
 

@@ -124,8 +124,8 @@ pub fn ensure_policy_engine(progress: &Progress) -> Result<PathBuf> {
     Ok(root.join("bin/kube-network-policies"))
 }
 
-/// Builds metrics-server unless it is cached. Returns its path and that of its source.
-pub(crate) fn ensure_metrics_server(progress: &Progress) -> Result<(PathBuf, PathBuf)> {
+/// Builds metrics-server unless it is cached, and returns its path.
+pub(crate) fn ensure_metrics_server(progress: &Progress) -> Result<PathBuf> {
     const MODULE: Module = Module::plain(
         "metrics-server",
         &[catalogue::binary(
@@ -134,10 +134,7 @@ pub(crate) fn ensure_metrics_server(progress: &Progress) -> Result<(PathBuf, Pat
         )],
     );
     let (root, _) = assemble("metrics-server", &[&MODULE], progress)?;
-    Ok((
-        root.join("bin/metrics-server"),
-        build::download(&MODULE, "sigs.k8s.io/metrics-server")?,
-    ))
+    Ok(root.join("bin/metrics-server"))
 }
 
 /// Returns a directory with the Gateway API's CRDs.

@@ -1,4 +1,4 @@
-// metrics-server, for the recipe in the manual.
+// metrics-server, for the built-in add-on.
 module guestcluster.dev/tests/tools/metrics-server
 
 go 1.26.2

@@ -26,6 +26,14 @@ pub struct Addons {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 500), pattern("^[-A-Za-z0-9._:/@]+$"))]
     pub network_policies_image: Option<String>,
+    /// Run metrics-server, for `kubectl top` and Pod autoscaling. It needs signed
+    /// `security.kubeletCertificates`. Default: true if `status.defaults` says so, as for a new guest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metrics_server: Option<bool>,
+    /// Overrides the image of metrics-server. A change is applied in place.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 500), pattern("^[-A-Za-z0-9._:/@]+$"))]
+    pub metrics_server_image: Option<String>,
     /// Set to false to leave out kube-proxy, for a CNI that replaces it. Default: true. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kube_proxy: Option<bool>,

@@ -14,7 +14,7 @@ pub(super) fn or_recreate(refusal: &str) -> String {
 }
 
 /// Template hashes cover the serialized spec, so a new field must be omitted at its default.
-pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 

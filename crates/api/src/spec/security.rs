@@ -21,7 +21,8 @@ pub struct Security {
     #[serde(default, skip_serializing_if = "is_default")]
     pub hardened: bool,
     /// `Signed`: kubelets serve with certificates of the guest's CA. `Verified`: the API server also
-    /// refuses any other. Default: `Verified` if `hardened`, otherwise they are self-signed.
+    /// refuses any other. Default: `Verified` if `hardened`, `Signed` if `status.defaults` says so, as
+    /// for a new guest, and otherwise `SelfSigned`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kubelet_certificates: Option<KubeletCertificates>,
     /// HTTPS URL in the `iss` claim of service account tokens. `{namespace}` and `{name}` stand for
@@ -43,12 +44,15 @@ impl Security {
     pub fn effective_kubelet_certificates(&self) -> Option<KubeletCertificates> {
         self.kubelet_certificates
             .or(self.hardened.then_some(KubeletCertificates::Verified))
+            .filter(|own| *own != KubeletCertificates::SelfSigned)
     }
 }
 
 /// The serving certificates of kubelets.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KubeletCertificates {
+    /// Each kubelet signs its own.
+    SelfSigned,
     /// The guest's CA signs them.
     Signed,
     /// The API server also verifies them.

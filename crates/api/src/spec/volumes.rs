@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Volumes {
-    /// Deploy the driver and its StorageClasses. Once disabled, the driver stays until the last
+    /// Deploy the driver and its StorageClasses, once the site can provide a volume. Once disabled, the driver stays until the last
     /// volume is deleted.
     pub enabled: bool,
     /// StorageClasses to create in the guest. A change affects only new volumes. If empty, the guest

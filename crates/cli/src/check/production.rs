@@ -43,8 +43,8 @@ fn evaluate(guest: &ResolvedGuest) -> Vec<Finding> {
             )
             .into(),
         };
-    let backups = match &spec.backup {
-        None => Outcome::fail("the guest has no backups", "set spec.backup"),
+    let backups = match spec.backups() {
+        None => Outcome::fail("the guest has no backups", "set spec.backup.enabled: true"),
         Some(policy) if policy.suspend => Outcome::fail(
             "scheduled backups are suspended",
             "remove spec.backup.suspend",
@@ -139,7 +139,7 @@ fn item(holds: bool, [met, unmet, fix]: [&str; 3]) -> Outcome {
 }
 
 fn data(spec: &GuestClusterSpec) -> Vec<(&'static str, Outcome)> {
-    let policy = spec.backup.as_ref();
+    let policy = spec.backups();
     let mut all = vec![
         (
             "off-site-backups",
@@ -179,10 +179,10 @@ fn data(spec: &GuestClusterSpec) -> Vec<(&'static str, Outcome)> {
         all.push((
             "volume-backups",
             item(
-                policy.is_some_and(|own| own.volume_snapshots),
+                policy.is_some_and(|own| own.takes_snapshots(false)),
                 [
                     "backups snapshot the volumes, on this site's storage",
-                    "backups leave out the data in volumes",
+                    "backups may leave out the data in volumes",
                     "set spec.backup.volumeSnapshots: true, or back up the applications yourself",
                 ],
             ),

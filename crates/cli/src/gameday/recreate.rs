@@ -24,9 +24,8 @@ pub(super) async fn run(
     let has_volume = cluster.running.volumes.iter().any(|own| own.enabled)
         && cluster
             .running
-            .backup
-            .iter()
-            .any(|own| own.volume_snapshots);
+            .backups()
+            .is_some_and(|own| own.takes_snapshots(false));
     if has_volume {
         create_claim(guest).await?;
         on_volume(

@@ -27,7 +27,7 @@ impl Command<'_> {
         // A restore from a member keeps the current state.
         let is_needed = answers && !self.options.skip_backup && self.options.from_member.is_none();
         ensure!(
-            !is_needed || cluster.running.backup.is_some() || self.options.dry_run,
+            !is_needed || cluster.running.backups().is_some() || self.options.dry_run,
             "the guest still answers, but has no spec.backup to save its current state in: set \
              that, or discard the state with --skip-backup"
         );

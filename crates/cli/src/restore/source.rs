@@ -190,13 +190,13 @@ impl Command<'_> {
             !self.options.volumes,
             "a downloaded file has no volume snapshots: use --backup"
         );
-        let own = cluster.and_then(|cluster| Some(&cluster.running.backup.as_ref()?.key_secret));
+        let own = self.own_location(cluster).map(|own| own.key_secret);
         let key = self
             .options
             .bucket
             .key_secret
             .as_ref()
-            .or(own)
+            .or(own.as_ref())
             .context("set --key-secret to the Secret with the backup's key")?;
         let file = LocalFile::open(
             path,
@@ -210,6 +210,10 @@ impl Command<'_> {
         Ok((file, key.clone()))
     }
 
+    fn own_location(&self, cluster: Option<&ResolvedGuest>) -> Option<BackupLocation> {
+        Some(cluster?.running.backups()?.location(&self.options.name))
+    }
+
     /// Returns the file that `--file` or the S3 flags select.
     async fn file(
         &self,
@@ -218,13 +222,8 @@ impl Command<'_> {
         let (s3, file) = match (self.options.bucket.destination(), self.options.file.clone()) {
             (None, None) => return Ok(None),
             (None, Some(file)) => {
-                let policy = cluster.and_then(|cluster| cluster.running.backup.clone());
-                let policy = policy.with_context(|| format!("{file} does not exist here. A stored file needs --s3-endpoint, or a guest with spec.backup"))?;
-                return Ok(Some(BackupLocation {
-                    destination: policy.destination,
-                    key_secret: policy.key_secret,
-                    file,
-                }));
+                let own = self.own_location(cluster).with_context(|| format!("{file} does not exist here. A stored file needs --s3-endpoint, or a guest with spec.backup"))?;
+                return Ok(Some(BackupLocation { file, ..own }));
             }
             (Some(s3), Some(file)) => (s3, file),
             (Some(s3), None) => (s3.clone(), self.newest_file(&s3).await?),

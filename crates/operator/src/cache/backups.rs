@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use guestcluster_api::backup::BackupLocation;
 use guestcluster_planner::features::backup::Storage;
+use guestcluster_planner::features::backup::built_in::Wanted;
 use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::clock::{Instant, monotonic};
 use guestcluster_runtime::store::NamespacedName;
+use kube::ResourceExt;
 
 use crate::mutex::lock;
 
@@ -19,18 +21,14 @@ pub struct StorageChecks(Arc<Mutex<BTreeMap<NamespacedName, Check>>>);
 #[derive(Debug)]
 struct Check {
     location: BackupLocation,
+    wanted: Option<Wanted>,
     time: Instant,
     result: Storage,
 }
 
 /// Returns the destination and key of a guest's next backup.
 pub(crate) fn next_location(cluster: &ResolvedGuest) -> Option<BackupLocation> {
-    let policy = cluster.running.backup.as_ref()?;
-    Some(BackupLocation {
-        destination: policy.destination.clone(),
-        key_secret: policy.key_secret.clone(),
-        file: String::new(),
-    })
+    Some(cluster.running.backups()?.location(&cluster.name_any()))
 }
 
 impl StorageChecks {
@@ -42,9 +40,21 @@ impl StorageChecks {
         (check.location == location && age <= max_age).then(|| check.result.clone())
     }
 
-    pub(crate) fn put(&self, guest: &NamespacedName, location: BackupLocation, result: Storage) {
+    /// Returns what the built-in storage was last made to be.
+    pub(crate) fn wanted(&self, guest: &NamespacedName) -> Option<Wanted> {
+        lock(&self.0).get(guest)?.wanted.clone()
+    }
+
+    pub(crate) fn put(
+        &self,
+        guest: &NamespacedName,
+        location: BackupLocation,
+        wanted: Option<Wanted>,
+        result: Storage,
+    ) {
         let check = Check {
             location,
+            wanted,
             time: monotonic(),
             result,
         };

@@ -76,8 +76,7 @@ impl Stores {
     pub(crate) fn backup_state(&self, cluster: &ResolvedGuest) -> Option<BackupState> {
         cluster
             .running
-            .backup
-            .as_ref()
+            .backups()
             .filter(|_| self.backups.is_ready())?;
         let backups = self.backups_of(&NamespacedName::of(cluster));
         let backups: Vec<_> = backups.iter().map(AsRef::as_ref).collect();

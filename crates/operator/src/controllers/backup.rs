@@ -1,5 +1,6 @@
 //! The backup controller. Its queue holds guests, and each reconcile takes one step.
 
+mod built_in;
 pub(crate) mod gauges;
 mod input;
 pub mod subcommands;
@@ -9,15 +10,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use guestcluster_api::backup::{
-    BackupPhase, FILE_ANNOTATION, GuestClusterBackup, GuestClusterBackupStatus,
+    BackupLocation, BackupPhase, FILE_ANNOTATION, GuestClusterBackup, GuestClusterBackupStatus,
 };
 use guestcluster_api::labels;
+use guestcluster_planner::features::backup::built_in::wanted;
 use guestcluster_planner::features::backup::pod::Pods;
 use guestcluster_planner::features::backup::{
-    Input, Step, Storage, Task, TaskPod, next_step, record, warning,
+    Claim, Input, Step, Storage, Task, TaskPod, next_step, record, warning,
 };
 use guestcluster_planner::model::desired::Settings;
-use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::apply::{Deleted, Target, Writer};
 use guestcluster_runtime::clock::{monotonic, now};
 use guestcluster_runtime::error::{Class, Classify};
@@ -46,6 +47,8 @@ use crate::writes::status::StatusWriter;
 
 /// Shorter than the minute between reconciles.
 const STORAGE_MAX_AGE: Duration = Duration::from_secs(20);
+/// Nearly every guest has built-in storage, and nobody edits it.
+const BUILT_IN_MAX_AGE: Duration = Duration::from_secs(15 * 60);
 
 /// What the controller borrows from the operator.
 pub(crate) struct Context<'a> {
@@ -108,7 +111,7 @@ impl Reconcile<'_> {
         pods.retain(|pod| guest_of_pod(pod).as_ref() == Some(&self.guest));
         let has_policy = cluster
             .as_ref()
-            .is_some_and(|cluster| cluster.running.backup.is_some());
+            .is_some_and(|cluster| cluster.running.backups().is_some());
         if !has_policy {
             stores.backup_storage.forget(&self.guest);
         }
@@ -119,16 +122,17 @@ impl Reconcile<'_> {
         if !is_listed {
             return Ok(Requeue::After(STALE_CACHE_RETRY));
         }
-        let storage = Box::pin(self.storage(cluster.as_deref())).await?;
         let backups: Vec<_> = backups.iter().map(AsRef::as_ref).collect();
         let tasks: Vec<_> = pods.iter().filter_map(|pod| TaskPod::of(pod)).collect();
         let input = Input {
             cluster: cluster.as_deref(),
             backups: &backups,
             pods: &tasks,
+            volumes: Box::pin(self.volumes(cluster.as_deref(), &backups)).await?,
             image: self.context.settings.image.as_deref(),
             now: now(),
         };
+        let storage = Box::pin(self.storage(&input)).await?;
         if Box::pin(self.snapshot_volumes(&input)).await? {
             return Ok(Requeue::After(STALE_CACHE_RETRY));
         }
@@ -140,20 +144,39 @@ impl Reconcile<'_> {
         Ok(Requeue::After(STALE_CACHE_RETRY))
     }
 
-    /// Reads the Secrets and the PVC of the guest's policy, unless that was just done.
-    async fn storage(&self, cluster: Option<&ResolvedGuest>) -> Result<Storage, Error> {
-        let Some((cluster, location)) = cluster.zip(cluster.and_then(next_location)) else {
-            return Ok(Storage::default());
+    /// Reads the Secrets and the PVCs of the guest's backups, unless that was just done.
+    async fn storage(&self, input: &Input<'_>) -> Result<Storage, Error> {
+        let (checks, wanted) = (&self.context.stores.backup_storage, wanted(input));
+        let Some((cluster, location)) = input.cluster.zip(input.cluster.and_then(next_location))
+        else {
+            return self.provide(input.cluster, wanted.as_ref()).await;
         };
-        let (infra, stores) = (self.context.infra, self.context.stores);
-        let checks = &stores.backup_storage;
-        if let Some(recent) = checks.get(cluster, STORAGE_MAX_AGE) {
+        let last = checks.get(cluster, Duration::MAX);
+        let is_idle = location == BackupLocation::built_in(&self.guest.name)
+            && input.pods.is_empty()
+            && last
+                .as_ref()
+                .is_some_and(|last| last.error.is_none() && last.changed.is_some());
+        let max_age = if is_idle {
+            BUILT_IN_MAX_AGE
+        } else {
+            STORAGE_MAX_AGE
+        };
+        let recent = checks.get(cluster, max_age);
+        if let Some(recent) = recent.filter(|_| checks.wanted(&self.guest) == wanted) {
             return Ok(recent);
         }
-        let result = read_storage(infra, &self.guest.namespace, &location).await?;
-        let has_changed = checks.get(cluster, Duration::MAX).as_ref() != Some(&result);
-        checks.put(&self.guest, location, result.clone());
-        if has_changed {
+        let mut result = self.provide(input.cluster, wanted.as_ref()).await?;
+        let is_awaited = location == BackupLocation::built_in(&self.guest.name)
+            && result.built_in == Claim::Gone;
+        if !is_awaited && result.error.is_none() {
+            result = Storage {
+                built_in: result.built_in,
+                ..read_storage(self.context.infra, &self.guest.namespace, &location).await?
+            };
+        }
+        checks.put(&self.guest, location, wanted, result.clone());
+        if last.as_ref() != Some(&result) {
             self.clusters.add(self.guest.clone());
         }
         Ok(result)

@@ -150,7 +150,7 @@ impl MachineView<'_> {
     }
 
     /// Returns whether the previous status had one of these phases.
-    fn was_in(&self, phases: &[Phase]) -> bool {
+    pub(crate) fn was_in(&self, phases: &[Phase]) -> bool {
         self.previous
             .is_some_and(|p| phases.iter().any(|phase| p.phase == phase.as_str()))
     }

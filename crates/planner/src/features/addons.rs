@@ -20,7 +20,7 @@ use crate::facts::Context;
 use crate::facts::machines::MachineView;
 use crate::lifecycle::{Flow, PlanBuilder};
 use crate::manifests::csi::guest;
-use crate::manifests::{autoscaler, flannel, mtu, security};
+use crate::manifests::{autoscaler, flannel, metrics_server, mtu, security};
 use crate::model::addons::{Addon, Request, Source, Variables};
 use crate::model::desired::Desired;
 use crate::model::digest::digest;
@@ -60,6 +60,10 @@ pub fn built_in(desired: &Desired, observed: &Observed) -> Vec<BuiltIn> {
         BuiltIn {
             name: "network-policies",
             objects: security::policy_engine::objects(desired, observed),
+        },
+        BuiltIn {
+            name: "metrics-server",
+            objects: metrics_server::objects(desired),
         },
         BuiltIn {
             name: "group-bindings",

@@ -6,6 +6,7 @@
 //! - Names are deterministic, so a repeated create makes no second backup.
 //! - Tenants can create backups, so only status decides what a backup displaces.
 
+pub mod built_in;
 pub(crate) mod condition;
 mod health;
 mod history;
@@ -32,7 +33,7 @@ use crate::model::time::after;
 
 pub use health::state;
 pub use history::{Entry, History, history_uid, trigger};
-pub use storage::Storage;
+pub use storage::{Claim, Storage};
 pub use task::{Outcome, Task, TaskPod, blocked, failure, outcome, record, warning};
 
 /// Delay before a failed backup, rehearsal or deletion is repeated.
@@ -52,6 +53,8 @@ pub struct Input<'a> {
     pub backups: &'a [&'a GuestClusterBackup],
     /// Their Pods.
     pub pods: &'a [TaskPod],
+    /// The guest's volumes. Only a pending backup depends on them.
+    pub volumes: volumes::Summary,
     /// The operator's image.
     pub image: Option<&'a str>,
     /// The current time.
@@ -89,6 +92,9 @@ pub fn next_step<'a>(input: &Input<'a>, storage: &Storage) -> Option<Step<'a>> {
         let all = input.backups.iter().copied();
         all.filter(|backup| backup.metadata.deletion_timestamp.is_none())
     };
+    if let Some(backup) = live().find(|backup| built_in::is_lost(input, backup, storage)) {
+        return Some(Step::Delete(backup));
+    }
     if let Some(backup) = live().find(|backup| phase(backup) == BackupPhase::Running) {
         return resume(input, backup);
     }
@@ -258,6 +264,7 @@ fn begin<'a>(input: &Input<'a>, backup: &'a GuestClusterBackup, trigger: &str) -
         }
     };
     let identity = Identity::of(cluster);
+    let takes_snapshots = policy.takes_snapshots(input.volumes.have_snapshot_class);
     let created = backup.creation_timestamp().map_or(input.now, |time| time.0);
     let stem = format!(
         "{}-{}",
@@ -267,16 +274,20 @@ fn begin<'a>(input: &Input<'a>, backup: &'a GuestClusterBackup, trigger: &str) -
     let status = GuestClusterBackupStatus {
         phase: BackupPhase::Running,
         location: Some(BackupLocation {
-            destination: policy.destination.clone(),
-            key_secret: policy.key_secret.clone(),
             file: format!("{}/{name}/{stem}{FILE_SUFFIX}", identity.namespace),
+            ..policy.location(name)
         }),
         cluster_uid: Some(history_uid(cluster)),
         cluster_generation: Some(identity.generation),
         kubernetes_version: cluster.status.as_ref()?.version.clone(),
         image: input.image.map(str::to_owned),
         start_time: Some(Time(input.now)),
-        volumes: policy.volume_snapshots.then(VolumeSnapshots::default),
+        volumes: takes_snapshots.then(VolumeSnapshots::default),
+        volumes_left_out: if takes_snapshots {
+            0
+        } else {
+            input.volumes.count
+        },
         ..status
     };
     set_status(backup, status)
@@ -297,7 +308,7 @@ fn admit<'a>(
     }
     input
         .cluster
-        .and_then(|cluster| Some((cluster, cluster.running.backup.as_ref()?)))
+        .and_then(|cluster| Some((cluster, cluster.running.backups()?)))
         .ok_or_else(|| format!("GuestCluster {name} does not exist or has no spec.backup"))
 }
 

@@ -116,6 +116,10 @@ fn delete_leftovers(context: &Context<'_>, plan: &mut PlanBuilder, machine: &Mac
         });
         return;
     }
+    // Only a probe of etcd has released it. If the next one fails, it would be provisioned again.
+    if machine.role == Role::ControlPlane && !machine.was_in(&[Phase::Leaving]) {
+        return;
+    }
     let reason = format!("machine {} was removed", machine.name);
     for (kind, name, meta) in leftovers(context.observed, &machine.name) {
         plan.destroy(context, Grounds::Leftover, (kind, name, meta), &reason);

@@ -47,7 +47,7 @@ pub(crate) fn group_bindings(desired: &Desired) -> Vec<Value> {
     roles.into_iter().map(of_role).collect()
 }
 
-fn binding(name: &str, role: &str, subjects: &Value) -> Value {
+pub(super) fn binding(name: &str, role: &str, subjects: &Value) -> Value {
     json!({
         "apiVersion": "rbac.authorization.k8s.io/v1",
         "kind": "ClusterRoleBinding",

@@ -12,7 +12,7 @@ pub struct BackupState {
     pub reason: Reason,
     /// Its message.
     pub message: String,
-    /// A backup has completed since the spec last changed.
+    /// An upgrade need not wait for a backup.
     pub serves_upgrade: bool,
     /// A snapshot may be streaming.
     pub running: bool,

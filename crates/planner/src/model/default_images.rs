@@ -22,7 +22,8 @@ components! {
     FLANNEL "flannel" ["ghcr.io/flannel-io/flannel:v0.27.4"];
     // v1.1.1 would cut connections that are older than its Pod: it judges their replies as new ones.
     POLICY_ENGINE "network-policies" ["registry.k8s.io/networking/kube-network-policies:v0.8.0"];
-    // The driver has no releases.
+    METRICS_SERVER "metrics-server" ["registry.k8s.io/metrics-server/metrics-server:v0.8.1"];
+    // The driver has no releases, and its registry deletes a digest once this tag has moved on.
     DRIVER "csi-driver" ["quay.io/kubevirt/kubevirt-csi-driver:latest"];
     // The versions that Kubernetes v1.36 tests with.
     PROVISIONER "csi-provisioner" ["registry.k8s.io/sig-storage/csi-provisioner:v6.1.1"];

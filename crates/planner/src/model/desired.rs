@@ -304,7 +304,7 @@ impl Desired {
             max_per_host_policy: spec.max_per_host_policy.unwrap_or_default(),
             latency_timeout_seconds: spec.maintenance.latency_timeout_seconds,
             load_balancers: spec.load_balancers.clone(),
-            backup: spec.backup.clone(),
+            backup: spec.backups().cloned(),
             volumes: spec.volumes.clone().unwrap_or_default(),
             template_aliases: template_aliases(cluster),
             source: Source::of(cluster, settings, !errors.is_empty()),

@@ -96,6 +96,9 @@ pub(super) fn unset_switches(spec: &mut GuestClusterSpec, status: Option<&GuestC
     if status.is_some_and(|own| !own.awaits_first_machine() && Defaults::of(own).is_empty()) {
         spec.control_plane.encryption_at_rest.take_if(|on| !*on);
         spec.load_balancers.enabled.take_if(|on| !*on);
+        if let Some(backup) = spec.backup.as_mut().filter(|own| !own.is_built_in()) {
+            backup.volume_snapshots.take_if(|on| !*on);
+        }
         spec.max_per_host_policy
             .take_if(|own| *own == MaxPerHostPolicy::Report);
     }

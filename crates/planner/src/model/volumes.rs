@@ -5,6 +5,7 @@ pub mod snapshots;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::spec::GuestStorageClass;
 use serde_json::Value;
 
@@ -205,10 +206,83 @@ pub fn gate_advice(gate: &str) -> String {
 }
 
 /// Returns whether the driver should run. Without it, existing volumes could not even be unmounted.
-pub(crate) fn needs_driver(desired: &Desired, observed: &Observed) -> bool {
+pub fn needs_driver(desired: &Desired, observed: &Observed) -> bool {
     let csi = &observed.csi;
-    let is_used = || !csi.data_volumes.is_empty() || snapshots::of_guest(csi).next().is_some();
-    desired.volumes.enabled || (!csi.objects.is_empty() && is_used())
+    let is_used = !csi.data_volumes.is_empty() || snapshots::of_guest(csi).next().is_some();
+    if csi.objects.is_empty() {
+        desired.volumes.enabled && (is_used || site_lacks(desired, observed).is_none())
+    } else {
+        desired.volumes.enabled || is_used
+    }
+}
+
+/// Returns why the site can provide no volume that the spec asks for.
+pub fn site_lacks(desired: &Desired, observed: &Observed) -> Option<(Reason, String)> {
+    let classes = requested_classes(desired);
+    let problems = classes
+        .iter()
+        .map(|class| class_problem(desired, observed, class));
+    let first = problems
+        .collect::<Option<Vec<_>>>()
+        .and_then(|all| all.into_iter().next());
+    let is_gated = desired.volumes.enabled && observed.csi.missing_gates.contains(&HOTPLUG_GATE);
+    is_gated.then(|| missing_gate(HOTPLUG_GATE)).or(first)
+}
+
+pub(crate) fn missing_gate(gate: &str) -> (Reason, String) {
+    let message = format!(
+        "Volumes need a feature gate: ask an administrator to {}",
+        gate_advice(gate)
+    );
+    (Reason::FeatureGateMissing, message)
+}
+
+pub(crate) fn class_problem(
+    desired: &Desired,
+    observed: &Observed,
+    class: &GuestStorageClass,
+) -> Option<(Reason, String)> {
+    let (infra, settings) = (&observed.infra, &desired.settings.csi);
+    let named = class.infra_storage_class_name.as_ref();
+    let name = named.or(infra.default_storage_class.as_ref());
+    let name = name.filter(|name| infra.storage_classes.contains(*name));
+    let (reason, problem) = match name {
+        _ if !settings.allows(class) => (
+            Reason::StorageClassUnusable,
+            format!(
+                "{} is not allowed. Set infraStorageClassName to one of {:?}, or ask an administrator to \
+                 extend the chart value volumes.allowedStorageClasses",
+                named.map_or("the default class", String::as_str),
+                Vec::from_iter(&settings.allowed_classes)
+            ),
+        ),
+        None => (
+            Reason::StorageClassNotFound,
+            format!(
+                "the infrastructure cluster has no {}. Set infraStorageClassName to one that exists",
+                named.map_or("default class".to_owned(), |name| format!("class {name}"))
+            ),
+        ),
+        // The driver leaves the access mode to CDI.
+        Some(name)
+            if infra
+                .storage_profiles
+                .get(name)
+                .is_some_and(BTreeSet::is_empty) =>
+        {
+            (
+                Reason::StorageClassUnusable,
+                format!(
+                    "CDI knows no access mode for {name}. Set spec.claimPropertySets of StorageProfile {name}"
+                ),
+            )
+        }
+        Some(_) => return None,
+    };
+    Some((
+        reason,
+        format!("Guest StorageClass {} is unusable: {problem}", class.name),
+    ))
 }
 
 /// Returns the StorageClasses that the spec asks for, whether or not they are allowed.
@@ -222,6 +296,12 @@ pub(crate) fn requested_classes(desired: &Desired) -> Vec<GuestStorageClass> {
         }],
         classes => classes.to_vec(),
     }
+}
+
+/// Returns whether a PVC of this class, or of none, would get its volume from the driver.
+pub fn may_provide(desired: &Desired, class: Option<&str>) -> bool {
+    let mut classes = requested_classes(desired).into_iter();
+    classes.any(|own| class.map_or(own.default, |name| name == own.name))
 }
 
 pub(crate) fn allowed_classes(desired: &Desired) -> Vec<GuestStorageClass> {

@@ -18,6 +18,7 @@ use guestcluster_api::class::GuestClusterClass;
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::facts::backup;
 use guestcluster_planner::facts::machines::recorded;
+use guestcluster_planner::features::backup::volumes::Summary;
 use guestcluster_planner::features::backup::{Input, volumes};
 use guestcluster_planner::fleet::class;
 use guestcluster_planner::manifests;
@@ -201,6 +202,7 @@ fn a_backup_still_has_its_volume_snapshots() {
     let input = Input {
         cluster: Some(&guest.cluster.clone().into()),
         backups: &[&from_value(stored["backup"].clone()).unwrap()],
+        volumes: Summary::default(),
         pods: &[],
         image: None,
         now: guest.now,

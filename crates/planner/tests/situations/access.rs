@@ -294,10 +294,10 @@ fn removed_provider_has_no_groups_until_its_api_servers_are_gone(
 #[test]
 fn restore_does_not_bring_the_policy_engine_back() {
     let mut world = backed_up(&json!({ "security": { "networkPolicies": true } }));
-    assert!(world.has_addon_objects());
+    assert!(world.has_addon_object("network-policies"));
     let off = json!({ "security": { "networkPolicies": false } });
     edit(&mut world, &off);
     play(&mut world, &[RESTORE]);
     assert_eq!(world.completed_restores(), 1);
-    assert!(!world.has_addon_objects());
+    assert!(!world.has_addon_object("network-policies"));
 }

@@ -1,6 +1,7 @@
 //! When add-ons are synced, and how they are reported.
 
 use guestcluster_api::spec::AddonManifest;
+use guestcluster_api::spec::{GuestClusterSpec, Volumes};
 use guestcluster_api::status::{AddonPhase, AddonStatus, GuestClusterStatus};
 use guestcluster_planner::features::addons::inventory::ObjectId;
 use guestcluster_planner::features::addons::readiness::waiting_for;
@@ -90,7 +91,12 @@ fn edited_addon_is_not_ready_until_synced_again() {
 #[test]
 fn last_addon_stays_in_status_until_pruned() {
     let mut world = guest();
-    world.edit(|cluster| cluster.spec.addons.manifests.clear());
+    let without_addons = |spec: &mut GuestClusterSpec| {
+        spec.addons.manifests.clear();
+        (spec.addons.metrics_server, spec.volumes) = (Some(false), Some(Volumes::default()));
+    };
+    world.edit(|cluster| without_addons(&mut cluster.spec));
+    world.run_until(5, |_, _| false);
     let (plan, status) = world.dry_run();
     assert_eq!(plan.addons.unwrap().addons, []);
     assert_eq!(status.addons[0].message, "not pruned yet");
@@ -102,7 +108,8 @@ fn last_addon_stays_in_status_until_pruned() {
         reason(&world.dry_run_with(&pruned).1, "AddonsReady"),
         "NoAddons"
     );
-    assert_eq!(settled(prod().build()).dry_run().0.addons, None);
+    let plain = settled(prod().with(without_addons).build());
+    assert_eq!(plain.dry_run().0.addons, None);
 }
 
 #[test]

@@ -43,7 +43,9 @@ fn replaces_service_restored_with_another_ip(#[case] name: &str) {
     let service = observed.services.get_mut(name).unwrap();
     let address = service.cluster_ip.replace("10.98.9.9".to_owned()).unwrap();
     let (plan, _) = world.dry_run_with(&observed);
-    let actions: Vec<_> = plan.actions.iter().map(Action::describe).collect();
+    let mut actions: Vec<_> = plan.actions.iter().map(Action::describe).collect();
+    // The CSI controller gets its new owner.
+    actions.retain(|action| !action.ends_with("-guest-csi"));
     assert_eq!(
         actions,
         [format!(

@@ -2,6 +2,7 @@
 
 #![cfg(test)]
 
+mod built_in;
 mod ownership;
 mod volumes;
 
@@ -11,6 +12,7 @@ use guestcluster_api::backup::{
 use guestcluster_api::conditions::Reason;
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_planner::features::backup::pod::Pods;
+use guestcluster_planner::features::backup::volumes::Summary;
 use guestcluster_planner::features::backup::{self, Input, Step, Storage, Task, TaskPod};
 use guestcluster_planner::model::backup::BackupState;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -35,6 +37,7 @@ struct Site {
     backups: Vec<GuestClusterBackup>,
     pods: Vec<TaskPod>,
     storage: Storage,
+    volumes: Summary,
     now: Timestamp,
     failing: Option<Task>,
     error: &'static str,
@@ -55,6 +58,7 @@ impl Site {
             backups: Vec::new(),
             pods: Vec::new(),
             storage: Storage::default(),
+            volumes: Summary::default(),
             now,
             failing: None,
             error: DAMAGED,
@@ -87,6 +91,7 @@ impl Site {
             cluster: Some(&guest.clone().into()),
             backups: &backups,
             pods: &pods,
+            volumes: self.volumes,
             image: None,
             now: self.now,
         };

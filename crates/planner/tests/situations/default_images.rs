@@ -15,8 +15,12 @@ use serde_json::{from_value, json};
 
 use super::{MAX_TICKS, prod, settled, world};
 
-/// What every release up to 8f77208 has applied.
-const RELEASED: [(&str, &str); 9] = [
+/// The first default of each component.
+const RELEASED: [(&str, &str); 10] = [
+    (
+        "metrics-server",
+        "registry.k8s.io/metrics-server/metrics-server:v0.8.1",
+    ),
     ("flannel", "ghcr.io/flannel-io/flannel:v0.27.4"),
     (
         "network-policies",
@@ -145,6 +149,7 @@ fn an_image_that_someone_sets_applies_at_once() {
     settle(&mut world);
     world.edit(|guest| {
         guest.spec.addons.flannel_image = Some("mirror/flannel".to_owned());
+        guest.spec.addons.metrics_server_image = Some("mirror/metrics".to_owned());
         guest.spec.addons.network_policies_image = Some("mirror/policies".to_owned());
     });
     let resizer = settings.csi.resizer_image.clone();
@@ -155,6 +160,7 @@ fn an_image_that_someone_sets_applies_at_once() {
         [
             "mirror/driver",
             "mirror/flannel",
+            "mirror/metrics",
             "mirror/policies",
             &resizer
         ]

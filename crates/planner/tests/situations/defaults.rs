@@ -35,7 +35,13 @@ fn values(spec: &GuestClusterSpec) -> Value {
         spec.encrypts_at_rest(),
         prefix,
         spec.load_balancers.is_enabled(),
-        spec.max_per_host_policy
+        spec.max_per_host_policy,
+        [
+            spec.addons.metrics_server == Some(true),
+            spec.security.effective_kubelet_certificates().is_some(),
+            spec.backups().is_some(),
+            spec.volumes.iter().any(|own| own.enabled),
+        ]
     ])
 }
 
@@ -43,15 +49,17 @@ fn all_off() -> Value {
     json!({
         "controlPlane": { "encryptionAtRest": false, "oidc": { "groupsPrefix": "" } },
         "loadBalancers": { "enabled": false }, "maxPerHostPolicy": "Report",
+        "security": { "kubeletCertificates": "SelfSigned" }, "backup": { "enabled": false },
+        "volumes": { "enabled": false },
     })
 }
 
 #[rstest]
-#[case(json!({}), json!([true, "oidc:", true, "Enforce"]))]
-#[case(all_off(), json!([false, "", false, "Report"]))]
+#[case(json!({}), json!([true, "oidc:", true, "Enforce", [true, true, true, true]]))]
+#[case(all_off(), json!([false, "", false, "Report", [false, false, false, false]]))]
 #[case(
     json!({ "controlPlane": { "apiServer": { "extraArgs": { "encryption-provider-config": "/kms", "oidc-groups-prefix": "own:" } } } }),
-    json!([false, null, true, "Enforce"])
+    json!([false, null, true, "Enforce", [true, true, true, true]])
 )]
 fn a_new_guest_has_them_unless_it_declines(#[case] spec: Value, #[case] expected: Value) {
     let world = settled(guest(&spec));
@@ -67,7 +75,7 @@ fn a_new_guest_has_them_unless_it_declines(#[case] spec: Value, #[case] expected
 fn writing_them_out_replaces_no_machine() {
     let mut world = settled(guest(&json!({})));
     let (machines, spec) = (world.running(), running(&world).running);
-    assert_eq!(running(&world).defaults_in_force().len(), 4);
+    assert_eq!(running(&world).defaults_in_force().len(), 8);
     world.edit(|guest| guest.spec = GuestClusterSpec::clone(&spec));
     settle(&mut world);
     assert_eq!(
@@ -146,7 +154,7 @@ fn a_take_back_has_those_of_the_earlier_guest(#[values(false, true)] sees_cas_la
     for record in [lasting, Some(record::for_recreation(&running(&old), false))] {
         assert_eq!(taken_back(record, sees_cas_late), old.status().defaults);
     }
-    assert_eq!(old.status().defaults.len(), 3);
+    assert_eq!(old.status().defaults.len(), 7);
 }
 
 #[test]
@@ -160,6 +168,12 @@ fn a_paused_guest_records_none() {
 fn a_switch_that_is_off_is_no_edit_of_a_stored_guest() {
     let mut stored = guest(&all_off());
     stored.spec.control_plane.oidc = None;
+    // Release 0.3.0 had no way to write these.
+    (
+        stored.spec.security.kubelet_certificates,
+        stored.spec.backup,
+        stored.spec.volumes,
+    ) = (None, None, None);
     let mut revision = guest(&json!({})).spec.without_operations();
     revision.control_plane.oidc = None;
     stored.status = from_value(

@@ -66,7 +66,8 @@ fn orphans_after_garbage_collector_has_finished() {
         )
     };
     assert_eq!(with(Probe::Known(true)), RELEASE);
-    assert_eq!(with(Probe::Known(false)), ["Delete"; 4]);
+    // Four VMs, and the objects of the CSI controller.
+    assert_eq!(with(Probe::Known(false)), ["Delete"; 8]);
     assert!(with(Probe::Unreachable("timed out".to_owned())).is_empty());
     let mut without_cas = without_owners(&world);
     without_cas.secrets.clear();
@@ -126,8 +127,9 @@ fn take_back_changes_only_owners() {
             ..GuestClusterStatus::default()
         });
     });
-    // Ten Secrets, four Services and four VMs.
-    assert_eq!(kinds(&world, &without_owners(&world)), ["SetOwner"; 18]);
+    // Eleven Secrets, four Services and four VMs. The CSI controller's manifests name their owner.
+    let expected = [["SetOwner"; 19].as_slice(), &["Apply"; 4]].concat();
+    assert_eq!(kinds(&world, &without_owners(&world)), expected);
     assert_eq!(
         world.dry_run().1.original_uid.as_deref(),
         Some("uid-of-prod")

@@ -111,7 +111,9 @@ fn kubelets_of_an_earlier_release_are_answered_until_they_are_replaced() {
         secret.unwrap().signed_kubelet = false;
     }
     settle(&mut world);
-    world.edit(|cluster| cluster.spec.security.kubelet_certificates = None);
+    world.edit(|cluster| {
+        cluster.spec.security.kubelet_certificates = Some(KubeletCertificates::SelfSigned);
+    });
     assert!(world.observe().security.requests.is_some());
     settle(&mut world);
     assert!(world.observe().security.requests.is_none());

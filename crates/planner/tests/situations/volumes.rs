@@ -4,13 +4,13 @@
 mod reclaim;
 
 use guestcluster_api::requests::Request;
-use guestcluster_api::spec::{DiskPolicy, GuestCluster};
+use guestcluster_api::spec::{DiskPolicy, GuestCluster, Volumes};
 use guestcluster_planner::manifests::csi::{controller, guest};
 use guestcluster_planner::model::action::{Action, Kind};
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::observed::{GuestPod, Observed, Predecessor};
 use guestcluster_planner::model::pod_ids::PodIds;
-use guestcluster_planner::model::volumes::{EXPANSION_GATE, HOTPLUG_GATE};
+use guestcluster_planner::model::volumes::{EXPANSION_GATE, HOTPLUG_GATE, needs_driver};
 use guestcluster_simulator::world::World;
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -208,7 +208,7 @@ fn restart_waits_only_briefly_for_the_volume_of_a_pod_that_stays() {
 #[test]
 fn disabled_driver_stays_until_the_last_volume_is_gone() {
     let mut world = with_attached_volume();
-    world.edit(|cluster| cluster.spec.volumes = None);
+    world.edit(|cluster| cluster.spec.volumes = Some(Volumes::default()));
     assert!(world.run_until_settled(MAX_TICKS));
     let mut observed = world.observe();
     assert!(condition(&world, &observed).starts_with("VolumesRemain"));
@@ -285,7 +285,7 @@ fn deletion_covers_snapshots(
 #[test]
 fn controllers_stay_until_the_last_snapshot_is_deleted() {
     let mut world = with_snapshot(false);
-    world.edit(|cluster| cluster.spec.volumes = None);
+    world.edit(|cluster| cluster.spec.volumes = Some(Volumes::default()));
     world.delete_volume(VOLUME);
     assert!(world.run_until_settled(MAX_TICKS));
     let observed = world.observe();
@@ -300,4 +300,33 @@ fn controllers_stay_until_the_last_snapshot_is_deleted() {
     );
     world.delete_volume(&format!("snap.{VOLUME}"));
     until(&mut world, |world| world.observe().csi.objects.is_empty());
+}
+
+#[rstest]
+#[case::gate(|observed: &mut Observed| observed.csi.missing_gates = vec![HOTPLUG_GATE], "FeatureGateMissing")]
+#[case::class(|observed: &mut Observed| observed.infra.default_storage_class = None, "StorageClassNotFound")]
+fn a_site_without_volumes_gets_no_driver_but_keeps_one(
+    #[case] remove: fn(&mut Observed),
+    #[case] reason: &str,
+) {
+    let world = settled(prod().control_plane(1).build());
+    let desired = Desired::parse(world.cluster().unwrap(), &Settings::default()).unwrap();
+    let mut observed = world.observe();
+    remove(&mut observed);
+    assert!(needs_driver(&desired, &observed));
+    observed.csi.objects.clear();
+    let (plan, _) = world.dry_run_with(&observed);
+    assert!(
+        plan.actions
+            .iter()
+            .all(|action| !matches!(action, Action::Apply(_)))
+    );
+    assert!(
+        plan.addons
+            .unwrap()
+            .addons
+            .iter()
+            .all(|addon| addon.name != "builtin.csi")
+    );
+    assert!(condition(&world, &observed).starts_with(reason));
 }

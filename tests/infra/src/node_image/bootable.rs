@@ -35,7 +35,7 @@ pub fn ensure(progress: &Progress) -> Result<NodeImage> {
     let debian = debian::ensure(&cache, progress)?;
     let os = ensure_os(&cache, &debian, progress)?;
     let recipe = Recipe {
-        policy_engine: None,
+        addons: Vec::new(),
         kubernetes: Release::Current.version(),
         previous: None,
         binaries: tools::ensure_node(Release::Current, progress)?,
@@ -118,7 +118,7 @@ fn build_disk(dir: &Path, recipe: &Recipe, os: &Path, progress: &Progress) -> Re
         &references,
         &proxy,
         KubeProxy::Stock,
-        None,
+        &[],
     )?;
     store::import(&scratch.join(STORE_DIR), &images.archive, binaries)?;
     remove_dir_if_exists(&blobs)?;

@@ -9,14 +9,39 @@ use anyhow::{Context, Result};
 use super::oci::{Files, Layout};
 use super::{debian_binaries, sources};
 use crate::build_command::{child_command, run};
-use crate::tools::{Binaries, FLANNEL_VERSION};
+use crate::progress::Progress;
+use crate::tools::{self, Binaries, FLANNEL_VERSION};
 
 /// The upstream image name, so the operator's flannel manifest works unchanged.
 const FLANNEL: &str = "ghcr.io/flannel-io/flannel";
 /// Provides a shell, web server and HTTP client for test workloads.
 const BUSYBOX: &str = "registry.local/busybox:1";
-/// The operator's default NetworkPolicy engine.
-const POLICY_ENGINE: &str = "registry.k8s.io/networking/kube-network-policies:v0.8.0";
+
+/// The default image of a built-in add-on.
+#[derive(Debug)]
+pub(super) struct Addon {
+    reference: &'static str,
+    entrypoint: &'static str,
+    binary: PathBuf,
+}
+
+impl Addon {
+    /// Builds their programs unless they are cached.
+    pub(super) fn all(progress: &Progress) -> Result<Vec<Self>> {
+        Ok(vec![
+            Self {
+                reference: "registry.k8s.io/networking/kube-network-policies:v0.8.0",
+                entrypoint: "bin/netpol",
+                binary: tools::ensure_policy_engine(progress)?,
+            },
+            Self {
+                reference: "registry.k8s.io/metrics-server/metrics-server:v0.8.1",
+                entrypoint: "metrics-server",
+                binary: tools::ensure_metrics_server(progress)?,
+            },
+        ])
+    }
+}
 
 /// The image references that kubeadm expects.
 pub(super) struct References {
@@ -102,7 +127,7 @@ pub(super) fn write(
     references: &References,
     proxies: &[(String, &Binaries)],
     kube_proxy: KubeProxy,
-    policy_engine: Option<&Path>,
+    addons: &[Addon],
 ) -> Result<ImageArchive> {
     fs::create_dir(scratch).with_context(|| format!("create {}", scratch.display()))?;
     let mut layout = Layout::new(scratch);
@@ -143,11 +168,12 @@ pub(super) fn write(
         &[&busybox, &network, &flannel],
     )?;
 
-    if let Some(binary) = policy_engine {
+    for addon in addons {
         let mut files = skeleton();
-        files.copy("bin/netpol", binary);
+        files.copy(addon.entrypoint, &addon.binary);
         let layer = layout.layer(&files)?;
-        layout.image(POLICY_ENGINE, "/bin/netpol", &[&layer])?;
+        let entrypoint = format!("/{}", addon.entrypoint);
+        layout.image(addon.reference, &entrypoint, &[&layer])?;
     }
 
     let archive = scratch.join("images.tar");

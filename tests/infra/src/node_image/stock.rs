@@ -132,7 +132,7 @@ pub(crate) fn write_images(
         &references,
         &proxy,
         KubeProxy::Wrapped,
-        None,
+        &[],
     )?;
     run(child_command("tar")
         .arg("-xf")

@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use guestcluster_api::status::AddonStatus;
+use guestcluster_api::status::{AddonPhase, AddonStatus};
 use guestcluster_planner::features::addons::guest_objects::GuestObjects;
 use guestcluster_planner::features::addons::inventory::{Inventory, ObjectId};
 use guestcluster_planner::features::addons::manifest::{Manifest, Usage, parse};
@@ -52,6 +52,22 @@ impl Syncs {
 }
 
 impl World {
+    /// Without the controller, the built-in add-ons are ready at once, and a test reports the others.
+    pub(super) fn observe_addons(&self) -> Option<Vec<AddonStatus>> {
+        if self.controllers.are_started {
+            return self.controllers.addons.report.clone();
+        }
+        let mut all = self.cluster.as_ref()?.status.as_ref()?.addons.clone();
+        all.retain_mut(|addon| {
+            let is_built_in = addon.name.starts_with("builtin.");
+            if is_built_in {
+                (addon.phase, addon.message) = (AddonPhase::Ready, String::new());
+            }
+            !is_built_in || !addon.revision.is_empty()
+        });
+        Some(all)
+    }
+
     pub(super) fn sync_addons(&mut self) {
         let syncs = &self.controllers.addons;
         // A sync that wrote nothing would do the same again.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use guestcluster_api::backup::{BackupResult, FILE_ANNOTATION, GuestClusterBackup};
+use guestcluster_planner::features::backup::volumes::Summary;
 use guestcluster_planner::features::backup::{
     History, Input, Step, Storage, Task, TaskPod, next_step, state,
 };
@@ -35,13 +36,12 @@ impl Backups {
 
 impl World {
     pub(super) fn observe_backups(&self) -> Option<BackupState> {
-        self.controllers.are_started.then_some(())?;
-        state(
-            &self.in_force()?,
-            &self.controllers.backups.list(),
-            Some(&Storage::default()),
-            self.now,
-        )
+        let (cluster, is_started) = (self.in_force()?, self.controllers.are_started);
+        let backups = self.controllers.backups.list();
+        let mut state = state(&cluster, &backups, Some(&Storage::default()), self.now)?;
+        // Without the controller, a test supplies the state, unless it sets no destination.
+        state.serves_upgrade |= !is_started;
+        (is_started || cluster.running.backups()?.is_built_in()).then_some(state)
     }
 
     pub(super) fn run_backups(&mut self) {
@@ -55,6 +55,7 @@ impl World {
                 cluster: cluster.as_ref(),
                 backups: &seen.list(),
                 pods: &seen.pods,
+                volumes: Summary::default(),
                 image: None,
                 now: self.now,
             },
@@ -147,9 +148,12 @@ impl World {
         self.in_force().map_or(0, |cluster| {
             let history = History::of(&cluster, &self.controllers.backups.list());
             let locations = history.completed().flat_map(|entry| &entry.status.location);
-            let policy = cluster.running.backup.as_ref();
+            let next = cluster
+                .running
+                .backups()
+                .map(|own| own.location(&cluster.name_any()));
             locations
-                .filter(|at| policy.is_some_and(|policy| policy.destination == at.destination))
+                .filter(|at| next.iter().any(|next| next.destination == at.destination))
                 .count()
         })
     }
@@ -164,11 +168,7 @@ impl World {
 
     pub(super) fn unfinished_backups(&self) -> Option<&'static str> {
         let cluster = self.in_force()?;
-        let policy = cluster
-            .running
-            .backup
-            .as_ref()
-            .filter(|policy| !policy.suspend)?;
+        let policy = cluster.running.backups().filter(|policy| !policy.suspend)?;
         let all = self.controllers.backups.list();
         let history = History::of(&cluster, &all);
         let scheduled = history

@@ -68,9 +68,13 @@ impl World {
         });
     }
 
-    /// Whether the guest has any object of an add-on.
-    pub fn has_addon_objects(&self) -> bool {
-        !self.guest.applied.objects.is_empty()
+    /// Whether an add-on has an object with this in its name.
+    pub fn has_addon_object(&self, part: &str) -> bool {
+        self.guest
+            .applied
+            .objects
+            .keys()
+            .any(|path| path.contains(part))
     }
 
     /// Deletes the inventory of the add-ons.

@@ -86,7 +86,7 @@ impl World {
             etcd,
             endpoint: Probe::NotProbed,
             guest_services: self.probe_services(),
-            addons: self.controllers.addons.report.clone(),
+            addons: self.observe_addons(),
             backups: self.observe_backups(),
             fleet,
             consoles: self.consoles(),

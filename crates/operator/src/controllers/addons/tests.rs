@@ -1,5 +1,6 @@
 //! Syncs against a real API server, which is both the infrastructure and the guest.
 
+mod api_services;
 mod owners;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -193,6 +194,7 @@ async fn syncs_addons() {
     held_addon_holds_up_no_other(&guest).await;
     flannel_is_left_to_the_operator(&guest).await;
     restored_inventory_prunes_nothing(&guest).await;
+    Box::pin(api_services::waits_for_its_server_and_yields(&guest)).await;
 }
 
 async fn flannel_is_left_to_the_operator(guest: &Fixture) {

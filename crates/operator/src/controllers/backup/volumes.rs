@@ -1,12 +1,17 @@
 //! Creates and deletes the VolumeSnapshots of backups.
 
-use guestcluster_api::backup::GuestClusterBackup;
+use guestcluster_api::backup::{BackupPhase, GuestClusterBackup};
 use guestcluster_api::labels;
-use guestcluster_external_apis::snapshot::VolumeSnapshot;
+use guestcluster_external_apis::snapshot::{VolumeSnapshot, VolumeSnapshotClass};
 use guestcluster_planner::facts::backup;
+use guestcluster_planner::features::backup::volumes::Summary;
 use guestcluster_planner::features::backup::{Input, volumes};
+use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_runtime::error::{Class, Classify};
 use guestcluster_runtime::store::NamespacedName;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::api::ListParams;
+use kube::{Api, ResourceExt};
 use serde_json::Value;
 
 use super::Reconcile;
@@ -14,7 +19,67 @@ use crate::cache::{convert, guest_volumes};
 use crate::error::Error;
 use crate::infra_api::claims::claim_like;
 
+const PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
+
 impl Reconcile<'_> {
+    /// Describes the guest's volumes, if a backup is about to begin.
+    pub(super) async fn volumes(
+        &self,
+        cluster: Option<&ResolvedGuest>,
+        backups: &[&GuestClusterBackup],
+    ) -> Result<Summary, Error> {
+        let is_pending = |backup: &&GuestClusterBackup| {
+            backup
+                .status
+                .iter()
+                .all(|own| own.phase == BackupPhase::Pending)
+        };
+        let policy = cluster.and_then(|cluster| cluster.running.backups());
+        let Some(policy) = policy.filter(|_| backups.iter().any(is_pending)) else {
+            return Ok(Summary::default());
+        };
+        let stores = self.context.stores;
+        let disks = guest_volumes::volumes(
+            &stores.disks,
+            &self.guest,
+            labels::DISK_VOLUME,
+            convert::disk,
+        );
+        let names = volumes::with_data(&disks);
+        let depends_on_site = policy.takes_snapshots(true) != policy.takes_snapshots(false);
+        Ok(Summary {
+            count: u32::try_from(names.len()).unwrap_or(u32::MAX),
+            have_snapshot_class: depends_on_site
+                && !names.is_empty()
+                && stores.snapshots.is_ready()
+                && self.have_snapshot_class(&names).await?,
+        })
+    }
+
+    async fn have_snapshot_class(&self, volumes: &[&String]) -> Result<bool, Error> {
+        let infra = self.context.infra;
+        let api = Api::<VolumeSnapshotClass>::all(infra.client.clone());
+        let params = ListParams::default();
+        let classes = infra
+            .writer
+            .with_timeout("list VolumeSnapshotClasses".to_owned(), api.list(&params));
+        let classes = classes.await?;
+        for volume in volumes {
+            let claim: Option<PersistentVolumeClaim> = self.read(volume).await?;
+            let driver = claim
+                .as_ref()
+                .and_then(|own| own.annotations().get(PROVISIONER));
+            let defaults = classes
+                .iter()
+                .filter(|class| class.is_default() && Some(&class.driver) == driver);
+            // The snapshot controller refuses to choose between several.
+            if defaults.count() != 1 {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Takes the next step, and returns whether there was one.
     pub(super) async fn snapshot_volumes(&self, input: &Input<'_>) -> Result<bool, Error> {
         let mut statuses = input.backups.iter().filter_map(|one| one.status.as_ref());

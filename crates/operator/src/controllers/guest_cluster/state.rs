@@ -90,6 +90,8 @@ pub struct ClusterState {
     pub volume_attachments: AttachmentCheck,
     /// The latest read of the guest's reclaim policies.
     pub reclaim_policies: super::volumes::policies::PolicyCheck,
+    /// The PVCs that were told why they are pending.
+    pub pending_claims: super::volumes::pending::PendingClaims,
     /// The latest read of the guest's local PVs.
     pub local_volumes: super::volumes::local::LocalVolumeCheck,
 }

@@ -5,4 +5,5 @@ pub(super) mod execute;
 mod guest_api;
 pub(super) mod local;
 pub(super) mod observe;
+pub(super) mod pending;
 pub(super) mod policies;

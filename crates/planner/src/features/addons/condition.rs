@@ -5,11 +5,13 @@ use guestcluster_api::spec::Cni;
 use guestcluster_api::status::AddonPhase;
 
 use crate::facts::verdict::{Facts, Verdict, no, pluralize, unknown, yes};
+use crate::manifests::metrics_server;
 use crate::model::observed::Probe;
 
 pub(crate) fn ready(facts: &Facts<'_>) -> Verdict {
     let count = facts.status.addons.len();
-    if count == 0 {
+    let lacks_certificates = metrics_server::lacks_certificates(facts.desired);
+    if count == 0 && !lacks_certificates {
         yes(Reason::NoAddons, "The guest has no add-on manifests")
     } else if !facts.status.initialised {
         no(Reason::NotInitialised, "Waiting for the control plane")
@@ -19,6 +21,11 @@ pub(crate) fn ready(facts: &Facts<'_>) -> Verdict {
         no(Reason::AddonFailed, message)
     } else if let Some(message) = describe(facts, AddonPhase::Progressing) {
         no(Reason::AddonProgressing, message)
+    } else if lacks_certificates {
+        unknown(
+            Reason::AddonProgressing,
+            "metrics-server starts once spec.security.kubeletCertificates is Signed in the running revision",
+        )
     } else {
         yes(
             Reason::Available,

@@ -5,6 +5,7 @@
 //! - Nothing is pruned while any source is missing or invalid: the object may have moved there.
 //! - Nothing is pruned on the word of an entry from before a restore.
 //! - Nothing is pruned that owns data, directly or through other objects.
+//! - A built-in APIService never replaces another, and is registered only once its server is ready.
 //! - A sync without changes or drift only reads.
 
 mod prune;
@@ -14,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use guestcluster_api::quoted::quote;
 use guestcluster_api::status::{AddonPhase, AddonStatus};
 use kube::core::Status;
+use serde_json::Value;
 
 use super::MAX_REMOVED;
 use super::guest_objects::GuestObjects;
@@ -28,6 +30,7 @@ pub type Loaded<'a> = (&'a Addon, Result<Vec<Manifest>, String>);
 
 /// Built-in objects of these kinds are recreated when an immutable field changes.
 const RECREATED: [&str; 2] = ["StorageClass", "CSIDriver"];
+const SERVER: &str = "/spec/service/name";
 
 /// Syncs the add-ons, and returns their state. Fails only if the inventory cannot be read.
 pub async fn sync<C: GuestObjects>(
@@ -46,6 +49,7 @@ pub async fn sync<C: GuestObjects>(
         client,
         epoch,
         flannel,
+        addons,
         inventory: stored.clone(),
         stored,
         desired: BTreeMap::new(),
@@ -102,6 +106,7 @@ struct Run<'a, C> {
     client: C,
     epoch: &'a str,
     flannel: &'a [[String; 3]],
+    addons: &'a [Loaded<'a>],
     inventory: Inventory,
     /// The inventory as the guest has it.
     stored: Inventory,
@@ -134,7 +139,14 @@ impl<C: GuestObjects> Run<'_, C> {
             .unwrap_or_else(|| !manifests.iter().any(|manifest| manifest.is_cni));
         let mut changes = Vec::new();
         for manifest in manifests {
-            match self.compare(addon, manifest, prune).await {
+            let is_ready =
+                changes.is_empty() && self.status(&addon.name).phase == AddonPhase::Ready;
+            let result = match self.skips_api(addon, manifest, is_ready).await {
+                Ok(true) => continue,
+                Ok(false) => self.compare(addon, manifest, prune).await,
+                Err(error) => Err(error),
+            };
+            match result {
                 Ok(change) => changes.extend(change),
                 Err(error) => {
                     self.mark_unresolved(addon, &manifest.id);
@@ -154,6 +166,43 @@ impl<C: GuestObjects> Run<'_, C> {
             entry.prune = addon.prune.unwrap_or(entry.prune);
         }
         changes
+    }
+
+    /// An APIService without a server breaks discovery, and with it the deletion of namespaces.
+    async fn skips_api(
+        &mut self,
+        addon: &Addon,
+        manifest: &Manifest,
+        is_ready: bool,
+    ) -> Result<bool, C::Error> {
+        let id = &manifest.id;
+        if id.kind != "APIService" || !matches!(addon.source, Source::BuiltIn(_)) {
+            return Ok(false);
+        }
+        let others = self
+            .addons
+            .iter()
+            .filter(|(other, _)| other.name != addon.name);
+        let mut others = others.flat_map(|(_, manifests)| manifests.iter().flatten());
+        if others.any(|other| other.id.kind == id.kind && other.id.name == id.name) {
+            return Ok(true);
+        }
+        let Some((id, path)) = self.client.locate(id, &manifest.version).await? else {
+            return Ok(false);
+        };
+        let Some(live) = self.client.get(&path).await? else {
+            let cause = (!is_ready).then(|| format!("{id} waits for its server"));
+            self.wait(&addon.name, cause);
+            return Ok(!is_ready);
+        };
+        let own: Value = serde_json::from_str(&manifest.body).unwrap_or_default();
+        let is_foreign = live.pointer(SERVER) != own.pointer(SERVER);
+        if is_foreign {
+            // It is now for whoever has taken it over to delete.
+            self.inventory
+                .retain(|key, entry| *key != id || entry.addon != addon.name);
+        }
+        Ok(is_foreign)
     }
 
     async fn compare<'m>(

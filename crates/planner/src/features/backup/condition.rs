@@ -8,7 +8,7 @@ pub(crate) fn healthy(facts: &Facts<'_>) -> Verdict {
     if facts.desired.backup.is_none() {
         return unknown(
             Reason::BackupNotConfigured,
-            "The guest has no backups: set spec.backup",
+            "The guest has no backups: set spec.backup.enabled to true",
         );
     }
     let Some(state) = &facts.observed.backups else {

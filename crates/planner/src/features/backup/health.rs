@@ -9,6 +9,7 @@ use super::has_passed;
 use super::history::History;
 use super::storage::Storage;
 use crate::facts::mode;
+use crate::facts::verdict::pluralize;
 use crate::model::backup::{BackupState, TIMEOUT};
 use crate::model::resolved::ResolvedGuest;
 use crate::model::schedule::Schedule;
@@ -22,10 +23,7 @@ pub fn state(
     storage: Option<&Storage>,
     now: Timestamp,
 ) -> Option<BackupState> {
-    let (policy, history) = (
-        cluster.running.backup.as_ref()?,
-        History::of(cluster, backups),
-    );
+    let (policy, history) = (cluster.running.backups()?, History::of(cluster, backups));
     let checked = match (storage, last_problem(cluster)) {
         (None, Some(problem)) => Err(problem),
         _ => check(
@@ -44,9 +42,12 @@ pub fn state(
         ),
         Err(problem) => problem,
     };
-    let serves_upgrade = history
-        .completed()
-        .any(|entry| entry.serves_upgrade(cluster, now));
+    // Nobody has asked for the built-in backups, so their failure holds no upgrade.
+    let may_fail = policy.is_built_in();
+    let serves_upgrade = history.entries().any(|entry| {
+        let has_failed = entry.status.phase == BackupPhase::Failed;
+        entry.serves_upgrade(cluster, now) && (entry.is_usable() || (may_fail && has_failed))
+    }) || (may_fail && storage.is_some_and(|storage| storage.error.is_some()));
     let running = history
         .entries()
         .any(|entry| entry.status.phase == BackupPhase::Running);
@@ -106,7 +107,14 @@ fn check(
         let message = format!("Backup {name} has etcd, but not all volumes: {cause}");
         return Err((Reason::BackupFailed, message));
     }
-    let summary = format!("Last backup: {name} at {:.0}", last.started);
+    let left_out = match last.status.volumes_left_out {
+        0 => String::new(),
+        count => format!(
+            ", without the data of {}",
+            pluralize(count as usize, "volume")
+        ),
+    };
+    let summary = format!("Last backup: {name} at {:.0}{left_out}", last.started);
     if is_late(&backups, last.started, now) {
         let hint = "The next is overdue: check spec.backup.suspend, spec.paused and status.restore";
         return Err((Reason::BackupOverdue, format!("{summary}. {hint}")));

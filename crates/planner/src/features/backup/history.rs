@@ -124,7 +124,8 @@ impl<'a> History<'a> {
     pub(super) fn at(&self, policy: &BackupPolicy) -> Self {
         let is_current = |entry: &Entry<'_>| {
             entry.status.location.as_ref().is_some_and(|at| {
-                at.destination == policy.destination && at.key_secret == policy.key_secret
+                let next = policy.location(&entry.backup.spec.cluster_name);
+                at.destination == next.destination && at.key_secret == next.key_secret
             })
         };
         Self(self.entries().filter(is_current).collect())
@@ -162,18 +163,24 @@ impl<'a> History<'a> {
         let whole = self
             .completed()
             .find(Entry::has_volumes)
-            .filter(|_| policy.volume_snapshots);
+            .filter(|_| policy.takes_snapshots(true));
         let whole = whole.map(|entry| entry.backup.name_any());
         let mut kept = 0;
         for entry in self
             .completed()
-            .filter(|entry| entry.trigger() == Some(SCHEDULE))
+            // Nobody looks after the built-in PVC, so the backups of upgrades must not fill it.
             .filter(|entry| {
+                entry
+                    .trigger()
+                    .is_some_and(|own| own == SCHEDULE || policy.is_built_in())
+            })
+            .filter(|entry| {
+                let next = policy.location(&entry.backup.spec.cluster_name);
                 entry
                     .status
                     .location
                     .iter()
-                    .any(|at| at.destination == policy.destination)
+                    .any(|at| at.destination == next.destination)
             })
         {
             if kept < policy.keep.max(1) {

@@ -28,7 +28,7 @@ struct Due<'a> {
 pub(super) fn next_step<'a>(input: &Input<'a>, storage: &Storage) -> Option<Step<'a>> {
     // Waiting instead of failing spares the retry delay once the storage is fixed.
     let cluster = input.cluster.filter(|_| storage.error.is_none())?;
-    let policy = cluster.running.backup.as_ref()?;
+    let policy = cluster.running.backups()?;
     let history = History::of(cluster, input.backups);
     let current = history.at(policy);
     let rehearsal = due_rehearsal(policy, &current, storage, input.now);
@@ -62,11 +62,7 @@ pub(super) fn due_among<'a>(
     let cluster = input.cluster?;
     let history = History::of(cluster, input.backups);
     let due = [
-        upgrade_backup(
-            cluster,
-            &history.at(cluster.running.backup.as_ref()?),
-            input.now,
-        ),
+        upgrade_backup(cluster, &history.at(cluster.running.backups()?), input.now),
         scheduled_backup(cluster, &history, input.now),
     ];
     pending.find_map(|backup| {
@@ -133,20 +129,8 @@ fn scheduled_backup<'a>(
     history: &History<'a>,
     now: Timestamp,
 ) -> Option<Due<'a>> {
-    let policy = cluster
-        .running
-        .backup
-        .as_ref()
-        .filter(|policy| !policy.suspend)?;
-    let mut conditions = cluster.status.as_ref()?.conditions.iter();
-    let has_started = conditions
-        .any(|c| c.type_ == ConditionType::Ready.as_str() && c.status == "True")
-        || history.entries().next().is_some()
-        || has_passed(
-            cluster.metadata.creation_timestamp.as_ref(),
-            STARTUP_GRACE,
-            now,
-        );
+    let policy = cluster.running.backups().filter(|policy| !policy.suspend)?;
+    let has_started = has_started(cluster, now) || history.entries().next().is_some();
     let run = Schedule::parse(&policy.schedule)
         .ok()?
         .latest(now)
@@ -161,6 +145,15 @@ fn scheduled_backup<'a>(
         attempts,
         now,
     )
+}
+
+/// Returns whether a new guest is far enough for its first backup.
+pub(super) fn has_started(cluster: &ResolvedGuest, now: Timestamp) -> bool {
+    let created = cluster.metadata.creation_timestamp.as_ref();
+    cluster
+        .condition(ConditionType::Ready)
+        .is_some_and(|ready| ready.status == "True")
+        || has_passed(created, STARTUP_GRACE, now)
 }
 
 /// A backup is due unless the last of `attempts` (newest first) succeeded or has just failed.

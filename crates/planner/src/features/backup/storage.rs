@@ -9,6 +9,20 @@ pub struct Storage {
     pub error: Option<String>,
     /// When one of them was last replaced or edited.
     pub changed: Option<Timestamp>,
+    /// The guest's built-in PVC.
+    pub built_in: Claim,
+}
+
+/// Whether a PVC exists.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Claim {
+    /// It was not read.
+    #[default]
+    Unknown,
+    /// It does not, or is being deleted.
+    Gone,
+    /// It was created at this time.
+    Since(Timestamp),
 }
 
 impl Storage {

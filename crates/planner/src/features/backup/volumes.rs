@@ -20,6 +20,22 @@ use crate::model::action::Kind;
 use crate::model::observed::Disk;
 use crate::model::volumes::snapshots::{NOT_SERVED, Snapshot};
 
+/// The volumes that a backup would snapshot.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Summary {
+    /// How many there are.
+    pub count: u32,
+    /// There is one at least, and the driver of each has a default VolumeSnapshotClass.
+    pub have_snapshot_class: bool,
+}
+
+/// Returns the volumes that hold data.
+pub fn with_data(volumes: &BTreeMap<String, Disk>) -> Vec<&String> {
+    let all = volumes.iter();
+    let usable = all.filter(|(_, disk)| disk.is_populated() && !disk.meta.deleting);
+    usable.map(|(name, _)| name).collect()
+}
+
 /// A change to one backup.
 #[derive(Debug)]
 pub struct Step<'a> {
@@ -62,18 +78,15 @@ pub fn next_step<'a>(
         if before.total.is_some() || is_earlier_file {
             step.status.volumes = Some(describe(before, &of_file(snapshots?, file)));
         } else {
-            let mut volumes: Vec<_> = volumes.iter().collect();
-            volumes.retain(|(_, disk)| disk.is_populated() && !disk.meta.deleting);
+            let volumes = with_data(volumes);
             let total = count(volumes.len());
             step.status.volumes.as_mut()?.total = Some(total);
             match obstacle(input, status, snapshots.is_some()).filter(|_| total > 0) {
                 Some(cause) => step.fail(cause),
-                None => step
-                    .snapshots
-                    .extend(volumes.into_iter().map(|(volume, _)| {
-                        let manifest = manifest(&backup.spec.cluster_name, file, volume, total);
-                        (volume.clone(), manifest)
-                    })),
+                None => step.snapshots.extend(volumes.into_iter().map(|volume| {
+                    let manifest = manifest(&backup.spec.cluster_name, file, volume, total);
+                    (volume.clone(), manifest)
+                })),
             }
         }
         (step.status != *status).then_some(step)

@@ -1,21 +1,18 @@
 //! The VolumesReady condition.
 
-use std::collections::BTreeSet;
-
 use guestcluster_api::conditions::Reason;
 use guestcluster_api::names;
-use guestcluster_api::spec::GuestStorageClass;
 
 use crate::facts::verdict::{Facts, Verdict, no, unknown, yes};
 use crate::manifests::csi::snapshots;
 use crate::model::observed::Probe;
 use crate::model::volumes::{
-    self, CsiState, HOTPLUG_GATE, gate_advice, needs_driver, requested_classes,
+    self, CsiState, HOTPLUG_GATE, class_problem, missing_gate, needs_driver, requested_classes,
 };
 
 pub(crate) fn ready(facts: &Facts<'_>) -> Verdict {
     let (desired, csi) = (facts.desired, &facts.observed.csi);
-    if !needs_driver(desired, facts.observed) {
+    if !desired.volumes.enabled && !needs_driver(desired, facts.observed) {
         return unknown(
             Reason::VolumesDisabled,
             "The guest has no CSI driver: set spec.volumes.enabled",
@@ -31,17 +28,12 @@ pub(crate) fn ready(facts: &Facts<'_>) -> Verdict {
         .iter()
         .find(|gate| expands || **gate == HOTPLUG_GATE)
     {
-        return no(
-            Reason::FeatureGateMissing,
-            format!("spec.volumes needs a feature gate: {}", gate_advice(gate)),
-        );
+        let (reason, message) = missing_gate(gate);
+        return no(reason, message);
     }
     let problem = classes.iter().find_map(|class| {
-        let (reason, problem) = class_problem(facts, class)?;
-        Some(no(
-            reason,
-            format!("Guest StorageClass {} is unusable: {problem}", class.name),
-        ))
+        let (reason, message) = class_problem(desired, facts.observed, class)?;
+        Some(no(reason, message))
     });
     let lacks_snapshots = snapshots::are_requested(desired) && csi.snapshots.is_none();
     let unserved = lacks_snapshots.then(|| {
@@ -63,33 +55,6 @@ fn remaining(csi: &CsiState) -> Option<String> {
         "The CSI driver stays until all volumes are deleted ({} left, such as {kind} {name})",
         all.len()
     ))
-}
-
-fn class_problem(facts: &Facts<'_>, class: &GuestStorageClass) -> Option<(Reason, String)> {
-    let (infra, settings) = (&facts.observed.infra, &facts.desired.settings.csi);
-    let named = class.infra_storage_class_name.as_ref();
-    if !settings.allows(class) {
-        let message = format!(
-            "{} is not allowed. Set infraStorageClassName to one of {:?}, or ask an administrator to \
-             extend the chart value volumes.allowedStorageClasses",
-            named.map_or("the default class", String::as_str),
-            Vec::from_iter(&settings.allowed_classes)
-        );
-        return Some((Reason::StorageClassUnusable, message));
-    }
-    let name = named.or(infra.default_storage_class.as_ref());
-    let Some(name) = name.filter(|name| infra.storage_classes.contains(*name)) else {
-        let missing = named.map_or("default class".to_owned(), |name| format!("class {name}"));
-        let message = format!(
-            "the infrastructure cluster has no {missing}. Set infraStorageClassName to one that exists"
-        );
-        return Some((Reason::StorageClassNotFound, message));
-    };
-    // The driver leaves the access mode to CDI.
-    infra.storage_profiles.get(name).is_some_and(BTreeSet::is_empty).then(|| {
-        let message = format!("CDI knows no access mode for {name}. Set spec.claimPropertySets of StorageProfile {name}");
-        (Reason::StorageClassUnusable, message)
-    })
 }
 
 fn controller(facts: &Facts<'_>) -> Verdict {

@@ -35,8 +35,8 @@ pub fn refuse_restore(
     let policy = cluster
         .after_restore()
         .unwrap_or(&cluster.running)
-        .backup
-        .as_ref();
+        .backups()
+        .map(|policy| policy.location(&cluster.name_any()));
     // A tenant cannot create a PVC.
     let mut claims = location.destination.pvc.iter();
     let is_uploaded =

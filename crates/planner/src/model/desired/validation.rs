@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use crate::model::resolved::ResolvedGuest;
+use guestcluster_api::backup::KEY_MESSAGE;
 use guestcluster_api::labels;
 use guestcluster_api::limits::MAX_WORKERS;
 use guestcluster_api::reserved_args::{API_SERVER, CONTROLLER_MANAGER, ETCD, KUBELET, SCHEDULER};
@@ -32,6 +33,13 @@ fn check(spec: &GuestClusterSpec, errors: &mut Vec<String>) {
     let control_plane = &spec.control_plane;
     check_sans(&control_plane.endpoint, errors);
     check_topology(spec, errors);
+    // A class and its guest can each set one of the two.
+    if spec
+        .backups()
+        .is_some_and(|own| own.is_built_in() != own.key_secret.is_empty())
+    {
+        errors.push(format!("spec.backup: {KEY_MESSAGE}"));
+    }
     check_arguments(control_plane, errors);
     check_api_server(spec, errors);
     check_audit_webhook(control_plane, errors);

@@ -229,6 +229,7 @@ fn recreated_object_waits_for_its_guest_and_adopts_its_file() {
     let input = Input {
         cluster: None,
         backups: &[&site.backups[0]],
+        volumes: Summary::default(),
         pods: &[],
         image: None,
         now: site.now,

@@ -13,7 +13,7 @@ type Snapshots = BTreeMap<String, Snapshot>;
 
 fn backed_up() -> Site {
     let mut site = Site::new();
-    site.policy().volume_snapshots = true;
+    site.policy().volume_snapshots = Some(true);
     site.run(2);
     site
 }
@@ -32,6 +32,7 @@ fn run(site: &mut Site, mut snapshots: Option<&mut Snapshots>) -> Value {
         let input = Input {
             cluster: Some(&site.guest.clone().into()),
             backups: &[&site.backups[0]],
+            volumes: Summary::default(),
             pods: &[],
             image: None,
             now: site.now,
@@ -117,7 +118,7 @@ fn retention_keeps_the_last_backup_with_volumes() {
         from_value(json!({ "total": 2, "ready": 2 })).unwrap();
     site.run(185);
     assert_eq!(site.completed(), ["00:00", "02:00", "03:00"]);
-    site.policy().volume_snapshots = false;
+    site.policy().volume_snapshots = Some(false);
     site.run(2);
     assert_eq!(site.completed(), ["02:00", "03:00"]);
 }

@@ -93,7 +93,9 @@ fn pool_grows_although_the_window_closed_right_after_a_promotion() {
     let mut world = frozen();
     edit(&mut world, |spec| "v1.36.4".clone_into(&mut spec.version));
     world.step(CloseWindow(false));
-    world.reconcile(ReconcileFault::None);
+    world.run_until(20, |world, _| {
+        world.status().revision.unwrap().waiting.is_empty()
+    });
     play(&mut world, &[CloseWindow(true)]);
     assert_eq!(world.status().revision.unwrap().waiting, [""; 0]);
     edit(&mut world, |spec| spec.workers[0].replicas = 3);

@@ -77,6 +77,13 @@ pub(crate) async fn in_guest(
     let check = &mut state.local_volumes;
     observed.local_volumes = Box::pin(local::check(guests, scope, observed, check)).await;
     observed.csi.guest_policies = Box::pin(policies::check(guests, scope, observed, state)).await;
+    Box::pin(super::pending::report(
+        guests,
+        scope,
+        observed,
+        &mut state.pending_claims,
+    ))
+    .await;
 }
 
 fn object<K: Resource>(store: &Store<K>, name: &NamespacedName, uid: &str) -> Option<CsiObject> {

@@ -1,0 +1,86 @@
+//! Creates the PVC and the key of backups without a destination, and sets their owner.
+
+use guestcluster_api::{labels, names};
+use guestcluster_backup::Keys;
+use guestcluster_planner::features::backup::built_in::{self, Wanted};
+use guestcluster_planner::features::backup::{Claim, Storage};
+use guestcluster_planner::model::resolved::ResolvedGuest;
+use guestcluster_runtime::error::{Class, Classify};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
+use kube::ResourceExt;
+use serde_json::{Value, json};
+
+use super::Reconcile;
+use crate::error::Error;
+use crate::infra_api::Namespaced;
+
+impl Reconcile<'_> {
+    /// A refusal, as by a ResourceQuota, is the error in the result.
+    pub(super) async fn provide(
+        &self,
+        cluster: Option<&ResolvedGuest>,
+        wanted: Option<&Wanted>,
+    ) -> Result<Storage, Error> {
+        let Some(wanted) = wanted else {
+            return Ok(Storage::default());
+        };
+        let cluster = cluster.filter(|_| wanted.must_exist);
+        let result = async {
+            let key = || Some(built_in::key(cluster?, wanted, &Keys::generate()));
+            self.ensure::<Secret>(wanted, key).await?;
+            let claim = || Some(built_in::claim(cluster?, wanted));
+            self.ensure::<PersistentVolumeClaim>(wanted, claim).await
+        };
+        match result.await {
+            Ok(claim) => {
+                let claim = claim.filter(|claim| claim.metadata.deletion_timestamp.is_none());
+                let created = claim.and_then(|claim| claim.creation_timestamp());
+                Ok(Storage {
+                    built_in: created.map_or(Claim::Gone, |time| Claim::Since(time.0)),
+                    ..Storage::default()
+                })
+            }
+            Err(error) if matches!(error.class(), Class::Transient | Class::Conflict) => Err(error),
+            Err(error) => Ok(Storage {
+                error: Some(error.to_string()),
+                ..Storage::default()
+            }),
+        }
+    }
+
+    async fn ensure<K: Namespaced>(
+        &self,
+        wanted: &Wanted,
+        manifest: impl FnOnce() -> Option<Value>,
+    ) -> Result<Option<K>, Error> {
+        let (name, writer) = (
+            names::backup_storage(&self.guest.name),
+            self.context.infra.writer,
+        );
+        let Some(live) = self.read::<K>(&name).await? else {
+            let Some(manifest) = manifest() else {
+                return Ok(None);
+            };
+            self.context.leader.check()?;
+            return Ok(Some(
+                writer.create(&self.api(), &manifest).await?.into_object(),
+            ));
+        };
+        let is_ours = live
+            .labels()
+            .get(labels::BACKUP_OF)
+            .is_some_and(|of| **of == *self.guest.name);
+        let owners = wanted.owners.as_ref().filter(|_| is_ours);
+        if let Some(owners) =
+            owners.filter(|owners| json!(owners) != json!(live.owner_references()))
+        {
+            self.context.leader.check()?;
+            let operations = json!([
+                { "op": "test", "path": "/metadata/uid", "value": live.uid() },
+                { "op": "add", "path": "/metadata/ownerReferences", "value": owners },
+            ]);
+            writer.patch(&self.api::<K>(), &name, operations).await?;
+        }
+        Ok(Some(live))
+    }
+}
