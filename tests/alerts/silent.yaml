@@ -13,7 +13,18 @@ tests:
         values: '1x20 stale'
       - series: 'guestcluster_operator_cluster_concern{namespace="a", name="election", concern="ControllersUnavailable"}'
         values: '1x3 stale'
+      - series: 'guestcluster_operator_cluster_concern{namespace="a", name="dev", concern="ComponentFailing"}'
+        values: '1x20 stale'
     alert_rule_test:
+      - { eval_time: 4m, alertname: GuestComponentFailing, exp_alerts: [] }
+      - eval_time: 6m
+        alertname: GuestComponentFailing
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: a, name: dev }
+            exp_annotations:
+              summary: 'DNS, Services, sign-in or logs do not work in guest a/dev.'
+              description: Its ComponentsHealthy condition names the component and the cause.
+      - { eval_time: 22m, alertname: GuestComponentFailing, exp_alerts: [] }
       - { eval_time: 14m, alertname: GuestDrainBlocked, exp_alerts: [] }
       - eval_time: 16m
         alertname: GuestDrainBlocked

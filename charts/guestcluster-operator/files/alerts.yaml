@@ -431,6 +431,14 @@ groups:
           description: >-
             New Pods are not scheduled, or not created. See the ControllersAvailable condition. The usual cause is
             an admission webhook on Leases that hangs, or a component that crashes.
+      - alert: GuestComponentFailing
+        expr: max by (namespace, name) (guestcluster_operator_cluster_concern{concern="ComponentFailing"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'DNS, Services, sign-in or logs do not work in guest {{ $labels.namespace }}/{{ $labels.name }}.'
+          description: Its ComponentsHealthy condition names the component and the cause.
       - alert: GuestControlPlanesShareHost
         expr: |
           max by (namespace, name) (guestcluster_operator_colocated_control_planes) > 0

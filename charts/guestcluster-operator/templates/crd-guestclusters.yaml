@@ -218,7 +218,7 @@ spec:
                     - message: a destination needs exactly one of pvc and s3
                       rule: has(self.pvc) != has(self.s3)
                   enabled:
-                    description: "Set to false to have no backups. Those that exist stay. Default: true."
+                    description: "Set to false to have no backups. Those that exist stay. Default: true, except under the\nprofile `Lab` without a `destination`."
                     nullable: true
                     type: boolean
                   keep:

@@ -59,7 +59,8 @@ pub const KEY_MESSAGE: &str =
 #[x_kube(validation = Rule::new("has(self.destination) == has(self.keySecret)").message(KEY_MESSAGE))]
 #[serde(rename_all = "camelCase")]
 pub struct BackupPolicy {
-    /// Set to false to have no backups. Those that exist stay. Default: true.
+    /// Set to false to have no backups. Those that exist stay. Default: true, except under the
+    /// profile `Lab` without a `destination`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
     /// Where new backups are stored: exactly one of `pvc` and `s3`. Default: the PVC

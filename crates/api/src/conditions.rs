@@ -102,6 +102,9 @@ documented! {
     /// The guest's scheduler and controller manager renew their Leases. Does not affect Ready.
     /// Absent until one first fails to.
     ControllersAvailable,
+    /// DNS, kube-proxy, the OIDC provider, and logs and exec work. Does not affect Ready. Absent until
+    /// one first fails.
+    ComponentsHealthy,
     /// The infrastructure enforces the NetworkPolicy of the guest's machines. Does not affect Ready.
     /// Absent until that is first tested.
     NetworkIsolated,
@@ -383,6 +386,8 @@ documented! {
     EvictionDeclined,
     /// The guest's scheduler or controller manager holds no Lease, and does not work.
     LeaseNotHeld,
+    /// Something that the guest's applications or users need does not work.
+    ComponentFailing,
     /// The operator reaches a machine's API server, but not its kubelet.
     IsolationEnforced,
     /// The operator reaches a kubelet despite the guest's NetworkPolicy.

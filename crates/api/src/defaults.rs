@@ -3,7 +3,7 @@
 //! A default in the CRD would also reach stored guests, and replace their machines.
 
 use crate::backup::BackupPolicy;
-use crate::spec::{GuestClusterSpec, KubeletCertificates, MaxPerHostPolicy, Profile, Volumes};
+use crate::spec::{GuestClusterSpec, KubeletCertificates, MaxPerHostPolicy, Volumes};
 use crate::status::GuestClusterStatus;
 
 /// An entry of `status.defaults`. Each is stored, so a new value needs a new entry.
@@ -15,9 +15,13 @@ const METRICS_SERVER: &str = "addons.metricsServer=true";
 const BACKUP: &str = "backup.enabled=true";
 const SIGNED_KUBELETS: &str = "security.kubeletCertificates=Signed";
 const VOLUMES: &str = "volumes.enabled=true";
-const ALL: [&str; 8] = [
+const TOLERATION: &str =
+    "controlPlane.apiServer.extraArgs.default-unreachable-toleration-seconds=60";
+const TOLERATION_FLAG: (&str, &str) = ("default-unreachable-toleration-seconds", "60");
+const ALL: [&str; 9] = [
     METRICS_SERVER,
     BACKUP,
+    TOLERATION,
     ENCRYPTION,
     GROUPS_PREFIX,
     LOAD_BALANCERS,
@@ -71,7 +75,7 @@ impl Defaults {
         self.0.is_empty()
     }
 
-    /// Sets the fields that are unset, and returns their entries.
+    /// Sets the fields that are unset, and returns the entries that take effect.
     pub fn fill(&self, spec: &mut GuestClusterSpec) -> Vec<&'static str> {
         fn set<T>(field: &mut Option<T>, value: T) -> bool {
             let is_unset = field.is_none();
@@ -86,12 +90,19 @@ impl Defaults {
             }
             (LOAD_BALANCERS, _) => set(&mut spec.load_balancers.enabled, true),
             (MAX_PER_HOST, _) => set(&mut spec.max_per_host_policy, MaxPerHostPolicy::Enforce),
+            // The running revision decides whether these two apply, so they are always set.
             (METRICS_SERVER, _) => {
-                spec.security.kubelet_certificates != Some(KubeletCertificates::SelfSigned)
-                    && set(&mut spec.addons.metrics_server, true)
+                set(&mut spec.addons.metrics_server, true)
+                    && spec.security.kubelet_certificates != Some(KubeletCertificates::SelfSigned)
             }
-            (BACKUP, _) => {
-                spec.profile == Profile::Production && set(&mut spec.backup, BackupPolicy::daily())
+            (BACKUP, _) => set(&mut spec.backup, BackupPolicy::daily()) && spec.backups().is_some(),
+            (TOLERATION, _) => {
+                let ((flag, value), flags) = (
+                    TOLERATION_FLAG,
+                    &mut spec.control_plane.api_server.extra_args,
+                );
+                !flags.contains_key(flag)
+                    && flags.insert(flag.to_owned(), value.to_owned()).is_none()
             }
             (SIGNED_KUBELETS, _) => {
                 let own = &mut spec.security;
@@ -122,6 +133,10 @@ impl Defaults {
         let applies = |entry, is_unset: bool| is_unset && self.0.contains(&entry);
         if applies(ENCRYPTION, theirs.encryption_at_rest.is_none()) {
             own.encryption_at_rest.take_if(|on| *on);
+        }
+        if applies(TOLERATION, !has_flag(written, TOLERATION_FLAG.0)) {
+            let flags = &mut own.api_server.extra_args;
+            flags.retain(|flag, value| (flag.as_str(), value.as_str()) != TOLERATION_FLAG);
         }
         let has_no_prefix = theirs.oidc.iter().all(|oidc| oidc.groups_prefix.is_none());
         if let Some(oidc) = own

@@ -217,6 +217,8 @@ pub const HIBERNATED_AT: &str = "guestcluster.dev/hibernated-at";
 pub const HALTED_BY_RESTORE: &str = "guestcluster.dev/halted-by-restore";
 /// Annotation on a user-data Secret and its VM: the host label, as `key=value`, that the machine needs.
 pub const FAILURE_DOMAIN: &str = "guestcluster.dev/failure-domain";
+/// Annotation on a user-data Secret: the worker on a dead host that the machine was added for.
+pub const STANDS_IN_FOR: &str = "guestcluster.dev/stands-in-for";
 /// Annotation on a user-data Secret: `true` if the kubelet requests its serving certificate.
 pub const SIGNED_KUBELET: &str = "guestcluster.dev/signed-kubelet";
 /// Annotation on a kubeconfig Secret: the group in its certificate.

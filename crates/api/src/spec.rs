@@ -270,9 +270,12 @@ impl GuestClusterSpec {
 
     /// Returns `backup`, unless it is turned off.
     pub fn backups(&self) -> Option<&crate::backup::BackupPolicy> {
-        self.backup
-            .as_ref()
-            .filter(|own| own.enabled != Some(false))
+        let is_production = self.profile == Profile::Production;
+        let policy = self.backup.as_ref()?;
+        let is_enabled = policy
+            .enabled
+            .unwrap_or_else(|| is_production || !policy.is_built_in());
+        is_enabled.then_some(policy)
     }
 
     /// Returns `image`, and those of the pools.

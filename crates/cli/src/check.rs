@@ -155,6 +155,7 @@ fn evaluate(cluster: &Snapshot, guest: &PlannedGuest) -> Vec<Finding> {
         ("pod-security", namespaces::pod_security(cluster)),
         ("primary-network", namespaces::primary_network(cluster)),
         ("api-access", namespaces::api_access(cluster)),
+        ("fencing", platform::fencing(cluster)),
         ("platform", platform::check(cluster)),
     ];
     let findings = checks.map(|(check, outcome)| Finding {

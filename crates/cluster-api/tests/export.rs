@@ -114,11 +114,13 @@ fn every_field_is_exported_or_listed() {
 }
 
 /// Settings that the other specs of these tests lack.
-fn day_two() -> [(&'static str, Value); 12] {
+fn day_two() -> [(&'static str, Value); 14] {
     let spread = json!({ "topologyKey": "example.com/rack" });
     [
         ("/hibernated", json!(true)),
         ("/credentials", json!({ "kubeconfigGeneration": 1 })),
+        ("/addons/metricsServer", json!(true)),
+        ("/addons/metricsServerImage", json!("r.example/metrics:v1")),
         ("/maxPerHostPolicy", json!("Enforce")),
         (
             "/maintenance/windows",

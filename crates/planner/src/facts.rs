@@ -36,7 +36,9 @@ pub(crate) mod rollout;
 pub(crate) mod rotation;
 pub(crate) mod scheduling;
 pub(crate) mod sidecar;
+pub(crate) mod silence;
 pub(crate) mod spread;
+pub(crate) mod stand_in;
 pub(crate) mod standby;
 pub(crate) mod verdict;
 pub(crate) mod window;
@@ -87,6 +89,8 @@ pub(crate) struct Context<'a> {
     pub(crate) deferred: window::Deferred,
     /// Machines that wait for a place in a rollout, by name.
     pub(crate) standbys: BTreeMap<String, standby::Standby>,
+    /// Workers that a stand-in covers for, or is about to.
+    pub(crate) awaited: BTreeSet<String>,
     /// What evicts a machine, apart from HostMaintenances.
     evictions: BTreeMap<&'a str, Eviction>,
     template_hashes: BTreeMap<String, BTreeSet<String>>,
@@ -125,6 +129,7 @@ impl<'a> Context<'a> {
             outdated: BTreeMap::new(),
             deferred: window::Deferred::default(),
             standbys: BTreeMap::new(),
+            awaited: BTreeSet::new(),
             rollouts: BTreeMap::new(),
         };
         // Each of these may read only the facts above it.
@@ -132,6 +137,7 @@ impl<'a> Context<'a> {
         context.creation_blockers = by_pool(desired, |pool| blockers::creation(&context, pool));
         context.outdated = rollout::outdated_machines(&context);
         window::defer(&mut context);
+        context.awaited = stand_in::awaited(&context);
         context.standbys = standby::machines(&context);
         context.rollouts = by_pool(desired, |pool| Some(rollout::target(&context, pool)));
         context
@@ -210,7 +216,8 @@ impl<'a> Context<'a> {
     /// Returns the machines that count towards a pool's replicas and surge.
     pub(crate) fn members(&self, pool: &str) -> Vec<&MachineView<'a>> {
         let mut machines = self.active_machines(pool);
-        machines.retain(|m| !self.standbys.contains_key(&m.name));
+        machines
+            .retain(|m| !self.standbys.contains_key(&m.name) && !self.awaited.contains(&m.name));
         machines
     }
 

@@ -8,6 +8,7 @@ mod defaults;
 pub(crate) mod deletion;
 pub(crate) mod disruption;
 pub(crate) mod failover;
+pub(crate) mod fenced;
 mod gateway;
 pub mod history;
 pub(crate) mod join;

@@ -12,9 +12,9 @@ use crate::features::{
     load_balancers, restore, security, volumes,
 };
 use crate::lifecycle::{
-    Flow, PlanBuilder, addresses, boot_record, cleanup, deletion, disruption, failover, join,
-    kubeadm, migration_policy, operator_change, ownership, paused_vms, prerequisites, promotion,
-    provision, record, storage,
+    Flow, PlanBuilder, addresses, boot_record, cleanup, deletion, disruption, failover, fenced,
+    join, kubeadm, migration_policy, operator_change, ownership, paused_vms, prerequisites,
+    promotion, provision, record, storage,
 };
 use crate::model::access::is_unaccepted;
 use crate::model::action::{Action, Plan};
@@ -70,6 +70,7 @@ const STEPS: &[(Option<Activity>, Step)] = &[
     (Some(Activity::Routing), disruption::lost_address::step),
     (Some(Activity::HostDrain), disruption::step),
     (Some(Activity::HostDrain), failover::step),
+    (Some(Activity::Routing), fenced::step),
     (Some(Activity::Defragmentation), etcd::decide::step),
     (Some(Activity::LoadBalancers), load_balancers::decide::step),
     (Some(Activity::Provisioning), preflight),

@@ -219,7 +219,8 @@ fn ends_ready(mut world: World) -> Result<(), TestCaseError> {
     check_invariants(&world)?;
     prop_assert!(
         settled,
-        "not ready: {:#?}\n{:?}\n{}",
+        "not ready ({:?}): {:#?}\n{:?}\n{}",
+        world.unfinished_work(),
         world.status(),
         world.object_names(),
         world.log()

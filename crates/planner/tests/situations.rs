@@ -37,6 +37,7 @@ mod flags;
 mod gateway;
 mod headroom;
 mod hibernation;
+mod host_loss;
 mod images;
 mod infrastructure;
 mod isolation;

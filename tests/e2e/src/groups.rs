@@ -78,6 +78,9 @@ pub fn all() -> Vec<Group> {
                 guestcluster_infra::servers::registry::install(progress).map(drop)
             })
             .timeout(40),
+        Group::new("outages", crate::outages::scenarios)
+            .rig(|options| options.hosts = 4)
+            .timeout(20),
         Group::new("safety", crate::safety::scenarios),
         Group::new("local-volumes", crate::local_volumes::scenarios),
         Group::new("lived-in", crate::lived_in::scenarios).timeout(15),

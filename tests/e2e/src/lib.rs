@@ -33,6 +33,7 @@ mod lived_in;
 mod local_volumes;
 pub mod manual;
 mod operations;
+mod outages;
 pub mod platform;
 pub mod prober;
 mod recipes;

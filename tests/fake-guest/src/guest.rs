@@ -93,6 +93,13 @@ impl Guest {
                 "kube-proxy", format!("registry.k8s.io/kube-proxy:{version}"),
             )},
         });
+        let mut slice = json!({
+            "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": meta("kube-dns"),
+            "addressType": "IPv4", "endpoints": [{ "addresses": ["10.200.0.2"] }],
+        });
+        slice["metadata"]["labels"] = json!({ "kubernetes.io/service-name": "kube-dns" });
+        let slices = "/apis/discovery.k8s.io/v1/namespaces/kube-system/endpointslices";
+        self.objects.put(&format!("{slices}/kube-dns"), slice);
         let apps = "/apis/apps/v1/namespaces/kube-system";
         self.objects
             .put(&format!("{apps}/deployments/coredns"), core_dns);

@@ -80,6 +80,8 @@ pub(crate) const TICK: SignedDuration = SignedDuration::from_secs(2);
 /// An environment fault that lasts until it is cleared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
+    /// Nobody fences a dead host.
+    NoFencer,
     /// The golden image cannot be imported.
     ImageBroken,
     /// Image clones never finish.

@@ -24,13 +24,16 @@ healthy:
       status: {claimPropertySets: [{accessModes: [ReadWriteMany], volumeMode: Block}]}
   daemonsets: [{metadata: {name: kube-flannel-ds}}]
   configmaps: []
-  apis: {groups: []}
+  apis: {groups: [&fencer {name: remediation.medik8s.io, versions: []}]}
   volumesnapshotclasses: []
   services: [&served {status: {loadBalancer: {ingress: [{ip: 192.0.2.1}]}}}]
   namespaces: [{metadata: {name: tenant-a, labels: {guestcluster.dev/guests: "true"}}}]
 
 cases:
   healthy: {}
+  no fencer:
+    given: {apis: {groups: []}}
+    expect: {fencing: [warn, NodeHealthCheck]}
   old Kubernetes:
     given: {version: v1.32.9-eks-1}
     expect: {kubernetes: [fail, v1.33 or later]}
@@ -346,7 +349,7 @@ cases:
         - spec: {configuration: {seccompConfiguration: {virtualMachineInstanceProfile: {customProfile: {runtimeDefaultProfile: true}}}}}
           status: *deployed
   a platform with policies of its own:
-    given: {apis: {groups: [{name: cozystack.io, versions: []}]}}
+    given: {apis: {groups: [*fencer, {name: cozystack.io, versions: []}]}}
     expect: {isolation: [warn, isolation.enabled=false]}
   a namespace that reaches the API server only by label:
     given: {namespaces: [{metadata: {name: tenant-a, labels: {guestcluster.dev/guests: "true", tenant.cozystack.io/tenant-root: ""}}}]}

@@ -20,6 +20,20 @@ enum Sign {
     OperatingSystem(&'static str),
 }
 
+/// Until a dead host is fenced, its workers' StatefulSets and volumes stay down.
+pub fn fencing(cluster: &Snapshot) -> Read<Outcome> {
+    Ok(if cluster.serves("remediation.medik8s.io")? {
+        Outcome::pass("NodeHealthCheck is installed, and can fence a dead host")
+    } else if cluster.serves("harvesterhci.io")? {
+        Outcome::pass("Harvester releases the VMs of a dead host")
+    } else {
+        Outcome::warn(
+            "no fencer was found, so the StatefulSets of a dead host's workers wait for a person",
+            "install one that powers the host off and gives it the out-of-service taint, such as NodeHealthCheck",
+        )
+    })
+}
+
 /// A platform precedes those that it may be built on.
 const PLATFORMS: [Platform; 5] = [
     Platform {

@@ -62,6 +62,7 @@ pub(crate) fn secret<K: Resource>(object: &K) -> Secret {
             .get(labels::RESTORE)
             .and_then(|id| id.parse().ok()),
         signed_kubelet: annotations.contains_key(labels::SIGNED_KUBELET),
+        stands_in_for: annotations.get(labels::STANDS_IN_FOR).cloned(),
         failure_domain: annotations.get(labels::FAILURE_DOMAIN).cloned(),
         files_digest: annotations.get(labels::FILES_DIGEST).cloned(),
         boot_address: annotations.get(labels::BOOT_ADDRESS).cloned(),

@@ -13,6 +13,7 @@ mod components;
 mod context;
 mod credentials;
 mod drift;
+mod essentials;
 pub(crate) mod etcd;
 mod events;
 mod execute;
@@ -21,6 +22,7 @@ mod guest_clients;
 pub(crate) mod health;
 mod history;
 mod isolation;
+mod kubelets;
 mod load_balancers;
 mod networks;
 mod node_files;
@@ -209,6 +211,9 @@ impl Controller {
         log(&run, &execution, requeue);
         let reprobe = state.probes.is_unconfirmed().then_some(PROBE_RETRY);
         let waits = reprobe.into_iter().chain(state.components.recheck());
+        let waits = waits
+            .chain(state.kubelets.recheck())
+            .chain(state.essentials.recheck());
         let requeue = reported.map(|postponed| waits.chain(postponed).fold(requeue, sooner));
         conclude(execution, requeue)
     }

@@ -5,11 +5,12 @@
 //! - Bootstrap tokens created by users are ignored.
 //! - Every call ends within the writer's timeout.
 
-mod components;
+pub(crate) mod components;
 mod credentials;
 mod drain;
 pub(crate) mod dry_run;
 mod endpoint;
+pub(crate) mod essentials;
 mod finalizers;
 mod groups;
 mod join_access;
@@ -21,6 +22,7 @@ mod node_update;
 mod nodes;
 mod returning_pods;
 mod slim;
+mod unready_pods;
 mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};

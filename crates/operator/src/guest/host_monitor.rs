@@ -1,9 +1,10 @@
-//! Detects failed hosts within seconds, by connecting to the API servers that run on them.
+//! Detects failed hosts within seconds, by connecting to the machines that run on them.
 //!
 //! A healthy host costs one TCP handshake a second, however many guests it runs. The result is only
 //! a suspicion, because the operator's own network may be at fault.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -20,15 +21,17 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const ATTEMPTS: usize = 2;
 const MAX_CONNECTIONS: usize = 128;
 
-/// The API server of a ready control-plane machine.
+/// A ready machine.
 #[derive(Clone, Debug)]
 pub struct Backend {
     /// Name of the machine.
     pub machine: String,
     /// Its host.
     pub host: String,
-    /// Where it listens.
+    /// Where its API server listens.
     pub address: SocketAddr,
+    /// It has none, so a refusal shows that it runs.
+    pub is_worker: bool,
 }
 
 /// A shared handle to the monitor.
@@ -68,12 +71,12 @@ impl HostMonitor {
 
     /// Probes every host, and returns the guests on hosts whose state changed.
     async fn probe(&self, round: usize) -> Vec<NamespacedName> {
-        let mut hosts = BTreeMap::<String, Vec<SocketAddr>>::new();
+        let mut hosts = BTreeMap::<String, Vec<(SocketAddr, bool)>>::new();
         for backend in lock(&self.0).backends.values().flatten() {
             hosts
                 .entry(backend.host.clone())
                 .or_default()
-                .push(backend.address);
+                .push((backend.address, backend.is_worker));
         }
         let unreachable: BTreeSet<String> =
             futures::stream::iter(hosts)
@@ -94,15 +97,16 @@ impl HostMonitor {
     }
 }
 
-/// Rotates through the host's API servers, so that one broken guest does not implicate the host.
-async fn responds(addresses: &[SocketAddr], round: usize) -> bool {
+/// Rotates through the host's machines, so that one broken guest does not implicate the host.
+async fn responds(addresses: &[(SocketAddr, bool)], round: usize) -> bool {
     for attempt in 0..ATTEMPTS {
-        let connection = TcpStream::connect(addresses[(round + attempt) % addresses.len()]);
-        if matches!(
-            tokio::time::timeout(CONNECT_TIMEOUT, connection).await,
-            Ok(Ok(_))
-        ) {
-            return true;
+        let (address, is_worker) = addresses[(round + attempt) % addresses.len()];
+        match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
+            Ok(Ok(_)) => return true,
+            Ok(Err(error)) if is_worker && error.kind() == ErrorKind::ConnectionRefused => {
+                return true;
+            }
+            _ => {}
         }
     }
     false
@@ -126,7 +130,9 @@ mod tests {
             machine: "m".to_owned(),
             host: "host-1".to_owned(),
             address: socket.local_addr().unwrap(),
+            is_worker: false,
         });
+        assert!(responds(&[(backends[0].address, true)], 0).await);
         let guests = ["a", "b"].map(|name| NamespacedName::new("n", name));
         let monitor = HostMonitor::default();
         let watch = |n: usize| monitor.watch(&guests[n], vec![backends[n].clone()]);

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use guestcluster_api::spec::Topology;
 use guestcluster_api::{labels, names};
 
-use super::Context;
 use super::machines::MachineView;
+use super::{Context, silence};
 use crate::manifests::mirrors::admit;
 use crate::model::desired::Desired;
 use crate::model::load_balancers::guest_service::GuestService;
@@ -173,7 +173,9 @@ fn tier(
         .filter(|vmi| is_eligible(context.desired, vmi, machine.node))?;
     let is_backend = launcher(vmi)?.backend_labels.contains(label);
     let is_ready = match context.observed.guest.known() {
-        Some(_) => machine.node.is_some_and(|node| node.ready),
+        Some(_) => {
+            machine.node.is_some_and(|node| node.ready) && !silence::is_down(context, machine)
+        }
         None => is_backend,
     };
     let serves = service.map_or(is_backend || label == labels::BACKEND, |s| {

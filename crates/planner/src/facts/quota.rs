@@ -71,6 +71,30 @@ pub(super) fn replacement_shortfall(infra: &Infra, pool: &Pool, machine: &str) -
     shortfall(infra, pool, &needed)
 }
 
+/// Returns why the machine could not start again, because a quota is below its use.
+pub(crate) fn restart_shortfall(
+    context: &Context<'_>,
+    machine: &MachineView<'_>,
+) -> Option<String> {
+    let (infra, pool) = (
+        &context.observed.infra,
+        context.desired.pool(&machine.pool)?,
+    );
+    let own = infra
+        .allocations
+        .iter()
+        .find(|held| held.machine == machine.name)?;
+    let (usage, mut released) = (pod_usage(pool, &own.requests), Requests::new());
+    released.subtract(&usage);
+    let mut after = Infra {
+        quotas: infra.quotas.clone(),
+        priority_classes: infra.priority_classes.clone(),
+        ..Infra::default()
+    };
+    charge(&mut after, pool, &released);
+    shortfall(&after, pool, &usage)
+}
+
 /// Returns why the target Pod of a live migration would be rejected.
 pub(crate) fn migration_shortfall(infra: &Infra, pool: &Pool, machine: &str) -> Option<String> {
     let source = infra

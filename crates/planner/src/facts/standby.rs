@@ -43,6 +43,7 @@ pub(super) fn machines(context: &Context<'_>) -> BTreeMap<String, Standby> {
             continue;
         };
         let mut machines = context.active_machines(&pool.name);
+        machines.retain(|m| !context.awaited.contains(&m.name));
         machines.sort_by_key(|m| (has_not_started(m), m.ordinal));
         let last = machines.into_iter().skip(limits.places);
         let last = last.filter(|m| has_not_started(m)).enumerate();

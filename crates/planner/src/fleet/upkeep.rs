@@ -33,12 +33,14 @@ pub enum Concern {
     DrainBlocked,
     /// kube-scheduler or kube-controller-manager holds no Lease.
     ControllersUnavailable,
+    /// DNS, kube-proxy, sign-in, or logs and exec do not work.
+    ComponentFailing,
 }
 
 impl Concern {
     /// Returns the value of the metric label.
     pub const fn as_str(self) -> &'static str {
-        guestcluster_api::variant_name! { self => Paused AddonsNotReady RenewalDue ImageOld VersionUnsupported DrainBlocked ControllersUnavailable }
+        guestcluster_api::variant_name! { self => Paused AddonsNotReady RenewalDue ImageOld VersionUnsupported DrainBlocked ControllersUnavailable ComponentFailing }
     }
 }
 
@@ -77,6 +79,10 @@ pub fn concerns(
         (
             Concern::ControllersUnavailable,
             condition(guest, ConditionType::ControllersAvailable, "False").is_some(),
+        ),
+        (
+            Concern::ComponentFailing,
+            condition(guest, ConditionType::ComponentsHealthy, "False").is_some(),
         ),
     ];
     let applies = |(concern, holds)| {

@@ -12,7 +12,9 @@ use super::{
     Flow, PlanBuilder, addresses, boot_record, disruption, networks, scale, storage, turns,
 };
 use crate::facts::machines::{MachineView, Phase};
-use crate::facts::{Context, count, endpoint, kept_address, priority, rotation, spread, standby};
+use crate::facts::{
+    Context, count, endpoint, kept_address, priority, rotation, spread, stand_in, standby,
+};
 use crate::manifests::{self, nics};
 use crate::model::action::{Action, UserData};
 use crate::model::desired::{Desired, Pool};
@@ -283,6 +285,9 @@ fn ensure_user_data(
         if let Some(domain) = &identity.domain {
             metadata["annotations"][labels::FAILURE_DOMAIN] = domain.clone().into();
         }
+        if let Some(worker) = stand_in::next(context, pool, &planned_stand_ins(plan)) {
+            metadata["annotations"][labels::STANDS_IN_FOR] = worker.clone().into();
+        }
         if start.waits {
             metadata["annotations"][labels::JOIN_TURN] = Turn::WAITING.into();
         }
@@ -297,6 +302,15 @@ fn ensure_user_data(
         })));
     }
     true
+}
+
+/// Returns the workers that get a stand-in in this plan.
+fn planned_stand_ins(plan: &PlanBuilder) -> Vec<&str> {
+    let all = plan.inner.actions.iter().filter_map(|action| match action {
+        Action::WriteUserData(data) => data.metadata["annotations"][labels::STANDS_IN_FOR].as_str(),
+        _ => None,
+    });
+    all.collect()
 }
 
 fn create_address_service(desired: &Desired, plan: &mut PlanBuilder, pool: &Pool, name: &str) {

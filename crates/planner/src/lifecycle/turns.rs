@@ -199,7 +199,7 @@ pub(crate) fn unwanted(
         .count();
     let started = others
         .iter()
-        .filter(|m| m.user_data.is_some() || m.adopted)
+        .filter(|m| (m.user_data.is_some() || m.adopted) && !context.awaited.contains(&m.name))
         .count();
     // One place stays free for the machine that runs `kubeadm init`.
     let started = started.max(usize::from(pool.role == Role::ControlPlane));

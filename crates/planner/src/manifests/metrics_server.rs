@@ -1,5 +1,6 @@
 //! Renders metrics-server. Its names differ from upstream's, so that a tenant can run that beside it.
 
+use guestcluster_api::spec::KubeletCertificates;
 use serde_json::{Value, json};
 
 use super::security::binding;
@@ -19,6 +20,7 @@ pub(crate) fn lacks_certificates(desired: &Desired) -> bool {
 
 fn is_requested(desired: &Desired) -> bool {
     desired.source.spec.addons.metrics_server == Some(true)
+        && desired.security.kubelet_certificates != Some(KubeletCertificates::SelfSigned)
 }
 
 /// The APIService is last, because it is registered only once the others are ready.

@@ -174,6 +174,9 @@ pub struct Observed {
     pub serving: BTreeSet<String>,
     /// Ready control-plane machines on hosts that the operator cannot connect to.
     pub unreachable: BTreeSet<String>,
+    /// Machines on such hosts, of any role, whose kubelet has also stopped renewing its Lease. The
+    /// value says whether their Pods have been marked unready.
+    pub silent: BTreeMap<String, bool>,
     /// Some etcd members respond, but none has a leader.
     pub quorum_lost: bool,
     /// The guest's backups. `None` without `spec.backup`, or until they are listed.
@@ -398,6 +401,8 @@ pub struct Secret {
     pub restore_id: Option<u32>,
     /// On user-data: the host label, as `key=value`, that the machine needs.
     pub failure_domain: Option<String>,
+    /// User-data: the value of `guestcluster.dev/stands-in-for`.
+    pub stands_in_for: Option<String>,
     /// User-data: the value of `guestcluster.dev/files-digest`.
     pub files_digest: Option<String>,
     /// User-data: the value of `guestcluster.dev/boot-address`.

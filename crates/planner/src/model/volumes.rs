@@ -209,10 +209,10 @@ pub fn gate_advice(gate: &str) -> String {
 pub fn needs_driver(desired: &Desired, observed: &Observed) -> bool {
     let csi = &observed.csi;
     let is_used = !csi.data_volumes.is_empty() || snapshots::of_guest(csi).next().is_some();
-    if csi.objects.is_empty() {
-        desired.volumes.enabled && (is_used || site_lacks(desired, observed).is_none())
+    if is_used {
+        desired.volumes.enabled || !csi.objects.is_empty()
     } else {
-        desired.volumes.enabled || is_used
+        desired.volumes.enabled && site_lacks(desired, observed).is_none()
     }
 }
 

@@ -34,7 +34,7 @@ pub(crate) use storage::sharing as disks_sharing_storage;
 
 /// Conditions that appear once their feature is used, and then stay. `BackupHealthy` is not one:
 /// a guest without backups is worth a line.
-const OPTIONAL: [ConditionType; 11] = [
+const OPTIONAL: [ConditionType; 12] = [
     ConditionType::MtuVerified,
     ConditionType::VolumesReady,
     ConditionType::LoadBalancersReady,
@@ -45,6 +45,7 @@ const OPTIONAL: [ConditionType; 11] = [
     ConditionType::NodeImageAvailable,
     ConditionType::NodesHealthy,
     ConditionType::ControllersAvailable,
+    ConditionType::ComponentsHealthy,
     ConditionType::NetworkIsolated,
 ];
 
@@ -80,7 +81,7 @@ pub(super) fn conditions(
     let has_image = verdicts[&ConditionType::NodeImageAvailable].0 != Status::False;
     let in_use = [
         facts.desired.network.mtu.verify,
-        volumes::needs_driver(facts.desired, facts.observed),
+        facts.desired.volumes.enabled || volumes::needs_driver(facts.desired, facts.observed),
         facts.desired.load_balancers.is_enabled(),
         facts.desired.hibernated || mode::has_stopped_vm(facts.observed),
         credentials::condition::is_in_use(facts),
@@ -89,6 +90,7 @@ pub(super) fn conditions(
         features::baking::condition::is_in_use(facts, has_image),
         verdicts[&ConditionType::NodesHealthy].0 == Status::False,
         verdicts[&ConditionType::ControllersAvailable].0 == Status::False,
+        verdicts[&ConditionType::ComponentsHealthy].0 == Status::False,
         verdicts[&ConditionType::NetworkIsolated].1 != Reason::Pending,
     ];
     for (type_, in_use) in OPTIONAL.into_iter().zip(in_use) {
@@ -186,7 +188,7 @@ fn keep_during_startup(
             verdict.1 == Reason::Pending && before.1 != Reason::IsolationDisabled
         }
         ConditionType::StorageSpread => facts.observed.volumes.is_none(),
-        ConditionType::ControllersAvailable => {
+        ConditionType::ControllersAvailable | ConditionType::ComponentsHealthy => {
             verdict.0 == Status::Unknown && facts.observed.guest.known().is_some()
         }
         _ => false,
@@ -257,6 +259,7 @@ fn evaluate(type_: ConditionType, facts: &Facts<'_>) -> Option<Verdict> {
         ConditionType::WorkersAvailable => guest::workers(facts),
         ConditionType::NodesHealthy => nodes::healthy(facts),
         ConditionType::ControllersAvailable => controllers::available(facts),
+        ConditionType::ComponentsHealthy => controllers::healthy(facts),
         ConditionType::MtuVerified => mtu::condition::verified(facts),
         ConditionType::InSync => drift::condition::in_sync(facts),
         ConditionType::UpToDate => lifecycle::up_to_date(facts),

@@ -50,7 +50,7 @@ fn all_off() -> Value {
         "controlPlane": { "encryptionAtRest": false, "oidc": { "groupsPrefix": "" } },
         "loadBalancers": { "enabled": false }, "maxPerHostPolicy": "Report",
         "security": { "kubeletCertificates": "SelfSigned" }, "backup": { "enabled": false },
-        "volumes": { "enabled": false },
+        "volumes": { "enabled": false }, "addons": { "metricsServer": false },
     })
 }
 
@@ -75,7 +75,7 @@ fn a_new_guest_has_them_unless_it_declines(#[case] spec: Value, #[case] expected
 fn writing_them_out_replaces_no_machine() {
     let mut world = settled(guest(&json!({})));
     let (machines, spec) = (world.running(), running(&world).running);
-    assert_eq!(running(&world).defaults_in_force().len(), 8);
+    assert_eq!(running(&world).defaults_in_force().len(), 9);
     world.edit(|guest| guest.spec = GuestClusterSpec::clone(&spec));
     settle(&mut world);
     assert_eq!(
@@ -154,7 +154,7 @@ fn a_take_back_has_those_of_the_earlier_guest(#[values(false, true)] sees_cas_la
     for record in [lasting, Some(record::for_recreation(&running(&old), false))] {
         assert_eq!(taken_back(record, sees_cas_late), old.status().defaults);
     }
-    assert_eq!(old.status().defaults.len(), 7);
+    assert_eq!(old.status().defaults.len(), 8);
 }
 
 #[test]
@@ -169,6 +169,7 @@ fn a_switch_that_is_off_is_no_edit_of_a_stored_guest() {
     let mut stored = guest(&all_off());
     stored.spec.control_plane.oidc = None;
     // Release 0.3.0 had no way to write these.
+    stored.spec.addons.metrics_server = None;
     (
         stored.spec.security.kubelet_certificates,
         stored.spec.backup,

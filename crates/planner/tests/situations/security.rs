@@ -178,3 +178,35 @@ fn policies_are_not_called_unenforced_while_the_engine_runs() {
     settle(&mut world);
     assert!(enforced(&world).starts_with("False PoliciesNotEnforced"));
 }
+
+/// The guest's owner has set `serverTLSBootstrap`, and may have an approver for other names.
+#[test]
+fn requests_that_the_spec_does_not_ask_for_are_approved_but_never_denied() {
+    let mut world = guest();
+    let mut requests = world.observe().security.requests.unwrap();
+    world.edit(|guest| {
+        guest.spec.security.kubelet_certificates = Some(KubeletCertificates::SelfSigned);
+    });
+    settle(&mut world);
+    let mut observed = world.observe();
+    let mut valid = requests.remove(0);
+    let machine = observed.vmis.keys().next().unwrap().clone();
+    let identity = valid.identity.as_mut().unwrap();
+    (identity.subject.common_name, identity.names) = (
+        format!("system:node:{machine}"),
+        vec![machine.parse().unwrap()],
+    );
+    (valid.node, valid.approved) = (Some(machine), false);
+    let mut other = valid.clone();
+    other
+        .identity
+        .as_mut()
+        .unwrap()
+        .names
+        .push("node.example.com".parse().unwrap());
+    observed.security.requests = Some(vec![valid.clone(), other]);
+    assert_eq!(
+        actions(&world, &observed),
+        [Action::Security(SecurityAction::Approve(valid))]
+    );
+}

@@ -1,4 +1,4 @@
-//! The CSI driver and the guest's volumes. The driver's Pods never run in the simulator.
+//! The CSI driver and the guest's volumes. The simulator runs none of the driver's code.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod reclaim;
@@ -130,7 +130,6 @@ fn offers_only_allowed_storage_classes() {
 fn reports_volume_problems(#[case] expected: &str, #[case] change: fn(&mut Observed)) {
     let world = with_attached_volume();
     let mut observed = world.observe();
-    observed.csi.available = true;
     change(&mut observed);
     let found = condition(&world, &observed);
     assert!(found.contains(expected), "{found}");
@@ -305,7 +304,7 @@ fn controllers_stay_until_the_last_snapshot_is_deleted() {
 #[rstest]
 #[case::gate(|observed: &mut Observed| observed.csi.missing_gates = vec![HOTPLUG_GATE], "FeatureGateMissing")]
 #[case::class(|observed: &mut Observed| observed.infra.default_storage_class = None, "StorageClassNotFound")]
-fn a_site_without_volumes_gets_no_driver_but_keeps_one(
+fn a_site_without_volumes_gets_no_driver_unless_it_has_some(
     #[case] remove: fn(&mut Observed),
     #[case] reason: &str,
 ) {
@@ -313,7 +312,13 @@ fn a_site_without_volumes_gets_no_driver_but_keeps_one(
     let desired = Desired::parse(world.cluster().unwrap(), &Settings::default()).unwrap();
     let mut observed = world.observe();
     remove(&mut observed);
+    observed
+        .csi
+        .data_volumes
+        .entry(VOLUME.to_owned())
+        .or_default();
     assert!(needs_driver(&desired, &observed));
+    observed.csi.data_volumes.clear();
     observed.csi.objects.clear();
     let (plan, _) = world.dry_run_with(&observed);
     assert!(

@@ -61,6 +61,8 @@ async fn deploy(cluster: &Cluster) {
     )
     .unwrap();
     let mut observed = Observed::default();
+    observed.infra.default_storage_class = Some("standard".to_owned());
+    observed.infra.storage_classes.insert("standard".to_owned());
     observed.vms.entry("prod-cp-1".to_owned()).or_default();
     observed
         .secrets

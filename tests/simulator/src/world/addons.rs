@@ -72,7 +72,13 @@ impl World {
         let syncs = &self.controllers.addons;
         // A sync that wrote nothing would do the same again.
         let is_due = syncs.last.as_ref().is_none_or(|(time, found)| {
-            *time + SYNC_INTERVAL <= self.now && !Arc::ptr_eq(found, &self.guest.applied)
+            let is_pending = syncs
+                .report
+                .iter()
+                .flatten()
+                .any(|own| own.phase == AddonPhase::Progressing);
+            (is_pending || *time + SYNC_INTERVAL <= self.now)
+                && !Arc::ptr_eq(found, &self.guest.applied)
         });
         let Some(request) = syncs
             .request

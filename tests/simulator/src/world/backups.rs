@@ -167,13 +167,23 @@ impl World {
     }
 
     pub(super) fn unfinished_backups(&self) -> Option<&'static str> {
-        let cluster = self.in_force()?;
+        let cluster = self.in_force().filter(|_| self.controllers.are_started)?;
         let policy = cluster.running.backups().filter(|policy| !policy.suspend)?;
-        let all = self.controllers.backups.list();
+        let (all, next) = (
+            self.controllers.backups.list(),
+            policy.location(&cluster.name_any()),
+        );
         let history = History::of(&cluster, &all);
         let scheduled = history
             .completed()
-            .filter(|entry| entry.status.trigger.as_deref() == Some("schedule"));
+            .filter(|entry| entry.status.trigger.as_deref() == Some("schedule"))
+            .filter(|entry| {
+                entry
+                    .status
+                    .location
+                    .iter()
+                    .any(|at| at.destination == next.destination)
+            });
         if all.is_empty() {
             Some("no backup was attempted")
         } else {

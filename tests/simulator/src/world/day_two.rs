@@ -17,6 +17,7 @@ pub(super) fn set_credentials(secret: &mut Secret, metadata: &Value) {
     secret.keys = Keys::parse(metadata["labels"][labels::KEYS].as_str());
     secret.admin_group = annotation(labels::ADMIN_GROUP);
     secret.signed_kubelet = annotation(labels::SIGNED_KUBELET).is_some();
+    secret.stands_in_for = annotation(labels::STANDS_IN_FOR);
     secret.failure_domain = annotation(labels::FAILURE_DOMAIN);
 }
 

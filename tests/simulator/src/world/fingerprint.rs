@@ -147,7 +147,7 @@ impl World {
                     .restore
                     .as_ref()
                     .map(|copy| (copy.phase, &copy.first_machine, &copy.discarded_machines)),
-                &secret.failure_domain,
+                (&secret.failure_domain, &secret.stands_in_for),
             )
                 .hash(hasher);
         }

@@ -131,7 +131,7 @@ impl World {
         let names: Vec<String> = self.objects.vmis.keys().cloned().collect();
         for name in names {
             let host_down = self.is_on_dead_host(&name);
-            let fenced = host_down && self.rng.one_in(60);
+            let fenced = host_down && !self.has(Fault::NoFencer) && self.rng.one_in(60);
             if fenced || (self.should_stop(&name) && !self.rng.one_in(3)) {
                 self.power_off(&name);
             }

@@ -52,6 +52,8 @@ impl World {
                 let found = self.guest.services.iter_mut().find(|s| s.id == *service);
                 found.ok_or("no such Service")?.status.clone_from(status);
             }
+            // The simulated guest has no Services of Pods.
+            LoadBalancerAction::MarkPodsUnready(_) => self.reach_guest()?,
             LoadBalancerAction::SetBackend { machine, labels } => {
                 let vmi = self.objects.vmis.get_mut(machine);
                 let pod = vmi

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::rollout::RolloutPhase;
 use guestcluster_api::spec::GuestClusterSpec;
 use guestcluster_planner::fleet::class::rollout::releases;
@@ -72,7 +73,7 @@ impl World {
             &json!({ "quota": null }),
             &json!({ "canary": stage, "waves": stage }),
         );
-        fleet.guests.iter_mut().for_each(settle);
+        fleet.guests.iter_mut().for_each(settle_canary);
         Some(fleet.into())
     }
 
@@ -112,7 +113,7 @@ impl World {
                 .cluster()
                 .is_some_and(|own| releases(&fleet.rollout, &class, &own.clone().into()))
             {
-                settle(canary);
+                settle_canary(canary);
             }
             if let Some(violation) = canary.violations().first() {
                 self.invariants.violate(violation);
@@ -120,4 +121,10 @@ impl World {
         }
         self.controllers.fleet = Some(shared);
     }
+}
+
+/// A rollout also waits for the add-ons, which take two syncs.
+fn settle_canary(canary: &mut World) {
+    settle(canary);
+    canary.run_until(60, |own, _| own.is_true(ConditionType::AddonsReady));
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use guestcluster_placement::{SelectorKey, SelectorOperator, SelectorRequirement, VolumeAffinity};
-use guestcluster_planner::model::action::NodeAnnotation;
+use guestcluster_planner::model::action::{Kind, NodeAnnotation};
 use guestcluster_planner::model::observed::Volume;
 use guestcluster_planner::model::volumes::{CsiState, ReclaimPolicy};
 
@@ -60,6 +60,7 @@ impl World {
 
     pub(super) fn observe_csi(&self) -> CsiState {
         let mut csi = self.objects.csi.clone();
+        csi.available = csi.objects.contains_key(&Kind::Deployment);
         csi.guest_policies.take_if(|_| self.reach_guest().is_err());
         csi
     }

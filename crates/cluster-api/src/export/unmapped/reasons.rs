@@ -36,6 +36,16 @@ pub(super) const REASONS: &[Caveat<'_>] = &[
         "deploy one with a ClusterResourceSet",
     ),
     (
+        "/addons/metricsServer",
+        "Cluster API installs no metrics-server",
+        "deploy it with a ClusterResourceSet",
+    ),
+    (
+        "/addons/metricsServerImage",
+        "Cluster API installs no metrics-server",
+        "deploy it with a ClusterResourceSet",
+    ),
+    (
         "/hibernated",
         "Cluster API cannot stop a cluster",
         "pause the Cluster and stop its VMs",

@@ -227,6 +227,7 @@ fn severity(
         | ConditionType::MtuVerified
         | ConditionType::NodesHealthy
         | ConditionType::ControllersAvailable
+        | ConditionType::ComponentsHealthy
         | ConditionType::NetworkIsolated
         | ConditionType::InSync => match (was, &*after.status) {
             (_, "False") => Severity::Warning,

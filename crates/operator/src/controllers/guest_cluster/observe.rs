@@ -17,7 +17,8 @@ use super::context::Controller;
 use super::scope::Scope;
 use super::state::ClusterState;
 use super::{
-    components, drift, etcd, load_balancers, networks, node_files, restore, targets, volumes,
+    components, drift, essentials, etcd, kubelets, load_balancers, networks, node_files, restore,
+    targets, volumes,
 };
 
 impl Controller {
@@ -54,34 +55,52 @@ impl Controller {
         observed.unreachable = self.states.hosts.watch(scope.key, backends);
         let probe = Box::pin(probes::probe(guests, scope, &mut observed, state));
         self.states.await_guest(scope.key, probe).await;
+        observed.silent = Box::pin(kubelets::observe(
+            guests,
+            scope,
+            &observed,
+            &mut state.kubelets,
+        ))
+        .await;
         observed.infra =
             infra::without_hosts(&self.stores, &self.states.snapshots, &self.settings, scope);
         observed.infra.drains = self.analyzer.drains();
         super::isolation::observe(&self.states, scope, &mut observed, state);
         let services = load_balancers::observe::observe(guests, scope, &mut observed, state);
         Box::pin(services).await;
+        Box::pin(self.add_checks(scope, &mut observed, state)).await;
+        observed
+    }
+
+    /// Adds what builds on the probes, and what explains their results.
+    async fn add_checks(
+        &self,
+        scope: &Scope<'_>,
+        observed: &mut Observed,
+        state: &mut ClusterState,
+    ) {
+        let (api, guests) = (self.infra(), self.guests());
         let reader = drift::Reader {
             infra: api,
             secrets: &self.secrets,
             guests,
             scope,
         };
-        observed.drift = Box::pin(reader.check(&observed, state)).await;
+        observed.drift = Box::pin(reader.check(observed, state)).await;
         observed.security =
-            Box::pin(super::security::observe::observe(reader, &observed, state)).await;
+            Box::pin(super::security::observe::observe(reader, observed, state)).await;
         let found = &mut state.diagnostics;
-        let diagnosis = diagnostics::diagnose(api, guests, scope, &mut observed, found);
+        let diagnosis = diagnostics::diagnose(api, guests, scope, observed, found);
         Box::pin(diagnosis).await;
-        let components = components::observe(guests, scope, &observed, &mut state.components);
+        let components = components::observe(guests, scope, observed, &mut state.components);
         observed.components = Box::pin(components).await;
+        let outage = essentials::observe(guests, scope, observed, &mut state.essentials);
+        observed.components.essentials = Box::pin(outage).await;
         let marks = super::autoscaler::read_marks(api, scope, &mut observed.autoscaler);
         Box::pin(marks).await;
-        volumes::observe::in_guest(guests, scope, &mut observed, state).await;
-        observed.snapshot_server =
-            restore::observe::snapshot_server(api, scope, &mut observed).await;
+        volumes::observe::in_guest(guests, scope, observed, state).await;
+        observed.snapshot_server = restore::observe::snapshot_server(api, scope, observed).await;
         observed.consoles =
-            consoles::read_consoles(api, &self.stores, scope, &observed, state).await;
-
-        observed
+            consoles::read_consoles(api, &self.stores, scope, observed, state).await;
     }
 }

@@ -90,6 +90,10 @@ pub struct ClusterState {
     pub volume_attachments: AttachmentCheck,
     /// The latest read of the guest's reclaim policies.
     pub reclaim_policies: super::volumes::policies::PolicyCheck,
+    /// The Leases of the kubelets on suspected hosts.
+    pub kubelets: super::kubelets::Watch,
+    /// The latest check of what applications need.
+    pub essentials: super::essentials::Check,
     /// The PVCs that were told why they are pending.
     pub pending_claims: super::volumes::pending::PendingClaims,
     /// The latest read of the guest's local PVs.
@@ -199,6 +203,8 @@ pub struct ClusterStates {
     shared: Arc<Mutex<Shared>>,
     /// Detects failed hosts between reconciles.
     pub hosts: HostMonitor,
+    /// The same through workers, which a site may shield without harm to the failover of the API.
+    pub worker_hosts: HostMonitor,
     /// Serializes class admission.
     pub(super) admission: Arc<tokio::sync::Mutex<()>>,
     pub(crate) addons: AddonSyncs,
@@ -270,6 +276,7 @@ impl ClusterStates {
     /// Drops the state of a deleted cluster.
     pub fn forget(&self, cluster: &NamespacedName) {
         self.hosts.forget(cluster);
+        self.worker_hosts.forget(cluster);
         self.addons.request(cluster, None);
         self.metric_targets.set(cluster, None);
         self.health.forget(cluster);

@@ -7,12 +7,14 @@ use guestcluster_api::names;
 use guestcluster_bootstrap::API_SERVER_PORT;
 use guestcluster_planner::model::action::CaKind;
 use guestcluster_planner::model::address;
-use guestcluster_planner::model::observed::Observed;
+use guestcluster_planner::model::observed::{Observed, Vmi};
 use guestcluster_runtime::store::NamespacedName;
 
 use super::scope::{Reconcile, Scope};
 use crate::error::Error;
-use crate::guest::addresses::{base_client_key, control_plane_addresses, etcd_endpoints};
+use crate::guest::addresses::{
+    base_client_key, control_plane_addresses, etcd_endpoints, is_control_plane,
+};
 use crate::guest::client_cache::ClientKey;
 use crate::guest::host_monitor::Backend;
 use crate::handoff::guest_metrics::Targets;
@@ -28,11 +30,28 @@ pub(super) fn backends(observed: &Observed) -> Vec<Backend> {
             machine: name.clone(),
             host: observed.vmis.get(name)?.host.clone()?,
             address: SocketAddr::new(address.parse().ok()?, API_SERVER_PORT),
+            is_worker: false,
         })
     };
     control_plane_addresses(observed)
         .filter_map(backend)
         .collect()
+}
+
+/// Returns the workers that Kubernetes considers ready. Isolation lets the operator reach the API's
+/// port on every machine.
+pub(super) fn workers(observed: &Observed) -> Vec<Backend> {
+    let worker = |(name, vmi): (&String, &Vmi)| {
+        let vm = observed.vms.get(name)?;
+        (vm.ready && !is_control_plane(&vm.meta) && !vmi.meta.deleting).then_some(())?;
+        Some(Backend {
+            machine: name.clone(),
+            host: vmi.host.clone()?,
+            address: SocketAddr::new(vmi.address.as_ref()?.parse().ok()?, API_SERVER_PORT),
+            is_worker: true,
+        })
+    };
+    observed.vmis.iter().filter_map(worker).collect()
 }
 
 /// Targets the endpoint Service's ClusterIP. Falls back to a running machine if the Service is

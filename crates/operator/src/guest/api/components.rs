@@ -43,7 +43,7 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    fn new(cause: &str, log: &str) -> Self {
+    pub(super) fn new(cause: &str, log: &str) -> Self {
         let join = |log: &str| {
             cause
                 .chars()

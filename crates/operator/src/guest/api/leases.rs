@@ -1,6 +1,7 @@
-//! Reads and hands over the leadership of the guest's controllers.
+//! Reads the guest's Leases, and hands over those of its controllers.
 
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
+use k8s_openapi::jiff::Timestamp;
 use kube::Api;
 use serde_json::json;
 
@@ -16,6 +17,13 @@ impl GuestApi<'_> {
         let api = Api::<Lease>::namespaced(self.client().await?, "kube-system");
         let lease = self.calls.read(&api, name).await.map_err(Error::Guest)?;
         Ok(lease.and_then(|lease| lease.spec))
+    }
+
+    /// Returns when a kubelet last renewed its Lease, by its machine's clock.
+    pub(crate) async fn node_renewal(&self, node: &str) -> Result<Option<Timestamp>, Error> {
+        let api = Api::<Lease>::namespaced(self.client().await?, "kube-node-lease");
+        let lease = self.calls.read(&api, node).await.map_err(Error::Guest)?;
+        Ok(lease.and_then(|lease| Some(lease.spec?.renew_time?.0)))
     }
 
     /// Frees the Leases that a machine holds, which would otherwise hold up joins and scheduling for 15 s.

@@ -3,6 +3,7 @@
 use guestcluster_api::conditions::Reason;
 use guestcluster_api::operations::Activity;
 
+use crate::facts::silence;
 use crate::facts::{Context, backends};
 use crate::lifecycle::{Flow, PlanBuilder};
 use crate::manifests;
@@ -19,6 +20,13 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
             machine,
             labels,
         }));
+    }
+    for (name, is_marked) in &context.observed.silent {
+        let machine = context.machines.get(name);
+        if !is_marked && machine.is_some_and(|m| silence::is_down(context, m)) {
+            let action = LoadBalancerAction::MarkPodsUnready(name.clone());
+            plan.push(Action::LoadBalancer(action));
+        }
     }
     if !context.observed.warming_up.is_empty() {
         plan.requeue_at(context.in_seconds(1), "backend probe");

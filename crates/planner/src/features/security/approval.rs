@@ -7,6 +7,7 @@ use guestcluster_pki::SubjectAltName;
 
 use crate::facts::Context;
 use crate::facts::machines::MachineView;
+use crate::facts::probes::needs_requests;
 use crate::lifecycle::{Flow, PlanBuilder};
 use crate::model::action::Action;
 use crate::model::security::{CertificateRequest, SecurityAction};
@@ -26,15 +27,15 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     let mut answers: Vec<_> = pending
         .filter_map(|request| answer(context, request))
         .collect();
+    // If the guest's owner has turned the requests on, an approver of theirs may accept more.
+    let is_ours = needs_requests(&context.desired.security, &context.observed.secrets);
+    answers.retain(|answer| is_ours || matches!(answer, SecurityAction::Approve(_)));
     answers.sort_by_key(|answer| matches!(answer, SecurityAction::Deny(..)));
     plan.inner
         .actions
         .extend(answers.into_iter().take(BATCH).map(Action::Security));
-    if context
-        .machines
-        .values()
-        .any(|m| is_expected(context, m, requests))
-    {
+    let mut machines = context.machines.values();
+    if is_ours && machines.any(|m| is_expected(context, m, requests)) {
         plan.requeue_at(context.in_seconds(3), "kubelet certificate");
     }
     Flow::Next

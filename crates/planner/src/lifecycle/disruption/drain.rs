@@ -2,6 +2,7 @@
 
 use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels;
+use guestcluster_api::spec::Taint;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::{Wait, load_balancers};
@@ -12,6 +13,7 @@ use crate::lifecycle::PlanBuilder;
 use crate::model::action::{Action, NodeAnnotation};
 use crate::model::autoscaling;
 use crate::model::disruption::{DisruptionReason, DrainStep, drain_step};
+use crate::model::node_update::is_startup_taint;
 use crate::model::observed::{GuestNode, GuestPod, Probe};
 use crate::model::time::after;
 
@@ -50,7 +52,7 @@ pub(super) fn step(
     }
     let pods = guest.pods.get(&machine.name);
     let keeps_pods = pods.into_iter().flatten().any(|pod| stays(pod, reason));
-    let pods = pods.map(|pods| to_evict(pods, reason, may_strand(context, timeout)));
+    let pods = pods.map(|pods| to_evict(pods, reason, may_strand(context, machine, timeout)));
     let terminating = pods.iter().flatten().find(|pod| pod.deleting);
     let has_local_traffic = load_balancers::has_local_traffic(machine);
     match drain_step(node, pods.as_deref(), timeout, context.now) {
@@ -130,10 +132,26 @@ fn set_drain(machine: &MachineView<'_>, node: &GuestNode, since: Timestamp) -> A
 }
 
 /// Returns whether Pods without a Node could stay down for ever. A timeout ends the drain, and the
-/// autoscaler adds a worker only once it sees them pending.
-fn may_strand(context: &Context<'_>, timeout: Option<SignedDuration>) -> bool {
+/// autoscaler adds a worker once it sees them pending, unless they may not tolerate its taints.
+fn may_strand(
+    context: &Context<'_>,
+    machine: &MachineView<'_>,
+    timeout: Option<SignedDuration>,
+) -> bool {
+    let own = context
+        .desired
+        .pool(&machine.pool)
+        .map(|pool| &pool.node_taints);
+    let is_tolerated = |taint: &Taint| {
+        taint.effect == "PreferNoSchedule"
+            || is_startup_taint(taint)
+            || own.is_some_and(|own| own.contains(taint))
+    };
     let mut pools = autoscaling::pools(context.desired);
-    timeout.is_none() && pools.all(|(pool, range)| range.clamp(u32::MAX) <= pool.replicas)
+    timeout.is_none()
+        && !pools.any(|(pool, range)| {
+            range.clamp(u32::MAX) > pool.replicas && pool.node_taints.iter().all(is_tolerated)
+        })
 }
 
 /// An eviction would delete the Pod for good, while the kubelet starts it again after a restart.
@@ -162,7 +180,7 @@ pub(super) fn blocker<'a>(context: &Context<'_>, machine: &MachineView<'a>) -> O
         .node?
         .drain_blocker
         .as_deref()
-        .filter(|_| may_strand(context, timeout) && !machine.is_drained())
+        .filter(|_| may_strand(context, machine, timeout) && !machine.is_drained())
 }
 
 /// Names a terminating Pod, because a finalizer keeps it without any error.

@@ -8,7 +8,7 @@ use guestcluster_placement::{Rollout, reasons};
 use super::{drain, has_started};
 use crate::facts::availability::Budget;
 use crate::facts::machines::MachineView;
-use crate::facts::{Context, capacity, quorum};
+use crate::facts::{Context, capacity, quorum, quota};
 use crate::lifecycle::PlanBuilder;
 use crate::model::disruption::DisruptionReason::Restart;
 
@@ -80,6 +80,9 @@ fn obstacle(context: &Context<'_>, machine: &MachineView<'_>) -> Option<String> 
         .find_map(|(applies, cause)| applies.then_some(cause));
     if let Some(cause) = context.signals.hold(Activity::Restart).or(own) {
         return Some(cause.to_owned());
+    }
+    if let Some(cause) = quota::restart_shortfall(context, machine) {
+        return Some(format!("it could not start again: {cause}"));
     }
     let hosts = &context.observed.infra.hosts;
     hosts

@@ -9,7 +9,7 @@ use super::{
 use crate::facts::availability::Budget;
 use crate::facts::eviction::{self, is_displaced};
 use crate::facts::machines::{MachineView, Phase};
-use crate::facts::{Context, local_volumes, quorum, removal, spread};
+use crate::facts::{Context, local_volumes, quorum, removal, spread, stand_in};
 use crate::lifecycle::{PlanBuilder, turns};
 use crate::model::desired::Pool;
 use crate::model::disruption::DisruptionReason;
@@ -151,6 +151,13 @@ fn next_in_pool<'c, 'a>(
         && candidates.iter().any(is_bad_replacement)
     {
         candidates.retain(is_bad_replacement);
+    }
+    // The worker that it stood in for is back, and has the data.
+    let stands_in = |m: &&MachineView<'_>| stand_in::replaced(context, m).is_some();
+    let is_chosen =
+        |m: &&MachineView<'_>| m.removal_reason().is_some() || preference(m) != Preference::None;
+    if reason == DisruptionReason::Surplus && candidates.iter().any(stands_in) {
+        candidates.retain(|m| stands_in(m) || is_chosen(m));
     }
     // Otherwise unready machines go first: quorum or `maxUnavailable` could block a ready one.
     if reason == DisruptionReason::Surplus && pool.role == Role::Worker {

@@ -9,7 +9,7 @@ use super::{Disruption, Wait, drain, forced, latency, live_migration, load_balan
 use crate::facts::availability::{Budget, max_drains, shares_pods};
 use crate::facts::machines::{MachineView, Phase};
 use crate::facts::removal::Grounds;
-use crate::facts::{Context, eviction, quorum};
+use crate::facts::{Context, eviction, quorum, quota};
 use crate::lifecycle::{PlanBuilder, kubeadm};
 use crate::model::action::{Action, Kind};
 use crate::model::disruption::DisruptionReason;
@@ -129,6 +129,7 @@ fn run_steps(
         live_migration::step(context, plan, machine)?;
     }
     if reason.is_temporary() {
+        wait_for_quota(context, machine)?;
         // A console that cannot be read must not hold up a drain for long.
         let is_busy = machine.runs_post_commands(context.desired, context.now);
         if may_wait && is_busy.unwrap_or(machine.boot_age < SignedDuration::from_mins(2)) {
@@ -156,6 +157,16 @@ fn run_steps(
     }
     take_down(context, plan, disruption, cause);
     Ok(())
+}
+
+/// A quota that was lowered stops no Pod, but refuses the next.
+fn wait_for_quota(context: &Context<'_>, machine: &MachineView<'_>) -> Result<(), Wait> {
+    match quota::restart_shortfall(context, machine) {
+        Some(cause) if !eviction::is_forced(context, machine) => {
+            Err(Wait::For(format!("quota to start again with: {cause}")))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// In a Converged guest, the roles take turns to drain, as pools do. Each selects its own machines,

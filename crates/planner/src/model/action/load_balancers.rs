@@ -21,6 +21,9 @@ pub enum LoadBalancerAction {
         /// The label keys that it must have.
         labels: BTreeSet<String>,
     },
+    /// Mark the Pods of this guest Node as not ready, as its controller would later. That takes them
+    /// out of Services, and evicts none.
+    MarkPodsUnready(String),
 }
 
 impl LoadBalancerAction {
@@ -28,6 +31,7 @@ impl LoadBalancerAction {
         match self {
             Self::SetStatus { .. } => "SetServiceStatus",
             Self::SetBackend { .. } => "SetBackend",
+            Self::MarkPodsUnready(_) => "MarkPodsUnready",
         }
     }
 
@@ -35,6 +39,7 @@ impl LoadBalancerAction {
         match self {
             Self::SetStatus { service, .. } => format!("guest Service {service}"),
             Self::SetBackend { machine, .. } => format!("backend labels of {machine}"),
+            Self::MarkPodsUnready(node) => format!("readiness of the Pods on guest Node {node}"),
         }
     }
 }

@@ -11,6 +11,8 @@ pub struct Components {
     pub etcd_pods: Option<BTreeSet<String>>,
     /// A write that one of them needs, and that the guest refuses or delays.
     pub refusal: Option<Refusal>,
+    /// What applications and users need, but does not work.
+    pub essentials: Option<Vec<String>>,
 }
 
 /// The guest's answer to a dry run of a component's write.

@@ -1,4 +1,4 @@
-//! The ControllersAvailable condition.
+//! The ControllersAvailable and ComponentsHealthy conditions.
 
 use guestcluster_api::conditions::Reason;
 
@@ -19,4 +19,15 @@ pub(super) fn available(facts: &Facts<'_>) -> Verdict {
     let cause = refusal.or(facts.observed.component_failure.as_ref());
     let cause = cause.map_or("Look for a webhook on Leases, and read the log", |own| own);
     no(Reason::LeaseNotHeld, format!("{missing}. {cause}"))
+}
+
+pub(super) fn healthy(facts: &Facts<'_>) -> Verdict {
+    match &facts.observed.components.essentials {
+        None => unknown(Reason::Pending, "Waiting for the guest API"),
+        Some(outages) if outages.is_empty() => yes(
+            Reason::Available,
+            "DNS, Services, sign-in, logs and exec pass their checks",
+        ),
+        Some(outages) => no(Reason::ComponentFailing, outages.join(". ")),
+    }
 }

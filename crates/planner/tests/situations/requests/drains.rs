@@ -193,3 +193,44 @@ fn restart_of_a_cordoned_node_ends() {
     let node = world.node_mut(ONLY).unwrap();
     assert_eq!((node.unschedulable, node.drained_since), (true, None));
 }
+
+#[rstest]
+#[case::tainted(serde_json::json!([{ "key": "gpu", "effect": "NoSchedule" }]), false)]
+#[case::open(serde_json::json!([]), true)]
+fn another_autoscaled_pool_helps_only_if_pods_may_run_there(
+    #[case] taints: serde_json::Value,
+    #[case] is_drained: bool,
+) {
+    let pool = serde_json::json!({ "name": "gpu", "replicas": 0, "autoscaling": { "maxReplicas": 2 }, "taints": taints });
+    let mut world = guest(|spec| spec.workers.push(serde_json::from_value(pool).unwrap()));
+    block(&mut world, true);
+    restart(&mut world);
+    let drains = |action: &Action| matches!(action, Action::SetDrain { .. });
+    assert_eq!(
+        world.run_until(30, |_, plan| plan.actions.iter().any(drains)),
+        is_drained
+    );
+}
+
+#[rstest]
+fn a_machine_does_not_stop_while_a_quota_is_below_its_use(
+    #[values(|world: &mut World| world.request(Restart, "prod-cp-1", true), restart, drain_host)]
+    start: fn(&mut World),
+) {
+    let set_limit = |world: &mut World, hard: &str| {
+        let quota = serde_json::json!({ "spec": { "hard": { "pods": hard } }, "status": { "used": { "pods": "2" } } });
+        world.infra_mut().quotas =
+            [("tenant".to_owned(), serde_json::from_value(quota).unwrap())].into();
+    };
+    let mut world = guest(|_| {});
+    let before = vmis(&world);
+    set_limit(&mut world, "1");
+    start(&mut world);
+    assert!(!world.run_until(60, |world, _| vmis(world) != before));
+    assert!(
+        format!("{:?}", world.status().conditions)
+            .contains("ResourceQuota tenant is short of pods by 1")
+    );
+    set_limit(&mut world, "2");
+    until(&mut world, |world| vmis(world) != before);
+}

@@ -14,6 +14,7 @@ use crate::controllers::guest_cluster::execute::objects::Objects;
 use crate::controllers::guest_cluster::guest_clients::GuestWriter;
 use crate::controllers::guest_cluster::state::ClusterState;
 use crate::error::Error;
+use crate::guest::api::GuestApi;
 use crate::json_pointer;
 
 pub(crate) async fn execute(
@@ -29,6 +30,13 @@ pub(crate) async fn execute(
             let pod = pod.ok_or_else(|| Error::Gone(format!("{machine} has no launcher Pod")))?;
             let patch = backend_patch(pod, labels, objects.run.now);
             objects.patch::<LauncherPod>(&pod.name, patch).await
+        }
+        LoadBalancerAction::MarkPodsUnready(node) => {
+            let now = guest.run.now;
+            let write = async |api: &GuestApi<'_>| api.mark_pods_unready(node, now).await;
+            guest.write(state, write).await?;
+            state.kubelets.mark(node);
+            Ok(())
         }
         LoadBalancerAction::SetStatus { service, status } => {
             let now = guest.run.now;

@@ -67,27 +67,29 @@ fn is_due(last: &mut Option<Instant>, interval: Duration) -> bool {
 
 async fn read_guest(reader: Reader<'_>, observed: &Observed, state: &mut State) {
     let (desired, found) = (reader.scope.desired, &mut state.found);
-    let approves = needs_requests(&desired.security, &observed.secrets);
-    if !approves {
-        (found.requests, found.requests_error) = (None, None);
-    }
-    let interval = if approves { REQUEST_INTERVAL } else { INTERVAL };
+    // The guest's owner can also turn the requests on, in its ConfigMap kubelet-config.
+    let is_used = found.requests.iter().any(|all| !all.is_empty());
+    let is_expected = is_used || needs_requests(&desired.security, &observed.secrets);
+    let interval = if is_expected {
+        REQUEST_INTERVAL
+    } else {
+        INTERVAL
+    };
     let Some(target) =
         api_client_key(reader.scope, observed).filter(|_| is_due(&mut state.guest_read, interval))
     else {
         return;
     };
     let guest = reader.guests.api(&target);
-    if approves {
-        let listed = guest_api::serving_requests(&guest, &observed.vms).await;
-        // The first error stands, because each change is a status write.
-        let first = found.requests_error.take();
-        found.requests_error = listed
-            .as_ref()
-            .err()
-            .map(|error| first.unwrap_or_else(|| format!("{:.600}", error.explain())));
-        found.requests = listed.ok();
-    }
+    let listed = guest_api::serving_requests(&guest, &observed.vms).await;
+    // The first error stands, because each change is a status write.
+    let first = found.requests_error.take();
+    found.requests_error = listed
+        .as_ref()
+        .err()
+        .filter(|_| is_expected)
+        .map(|error| first.unwrap_or_else(|| format!("{:.600}", error.explain())));
+    found.requests = listed.ok();
     let is_on = desired.security.network_policies == Some(true);
     found.has_policies = if desired.cni == Cni::Flannel && !is_on {
         guest_api::has_network_policies(&guest)

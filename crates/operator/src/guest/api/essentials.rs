@@ -1,0 +1,211 @@
+//! Tries what a guest's applications and users need. No request stores anything.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use guestcluster_api::quoted::quote;
+use guestcluster_api::spec::ControlPlane;
+use guestcluster_planner::model::observed::Guest;
+use k8s_openapi::api::authentication::v1::TokenReview;
+use k8s_openapi::api::authorization::v1::SubjectAccessReview;
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use kube::api::ListParams;
+use kube::{Api, Client};
+use serde_json::json;
+use tokio::time::timeout;
+
+use super::GuestApi;
+use super::components::{Failure, SYSTEM};
+use crate::error::Error;
+
+/// The reconcile waits for these checks.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The result of each check. An error or a timeout tells nothing.
+pub(crate) type Findings = [Option<Option<Failure>>; 4];
+
+impl GuestApi<'_> {
+    /// Checks DNS, kube-proxy, the kubelet of `node`, and sign-in.
+    pub(crate) async fn essentials(
+        &self,
+        guest: &Guest,
+        node: &str,
+        settings: &ControlPlane,
+    ) -> Findings {
+        let Ok(client) = &self.client().await else {
+            return Findings::default();
+        };
+        let (dns, proxy, kubelet, sign_in) = futures::join!(
+            timeout(TIMEOUT, Box::pin(self.dns(client))),
+            timeout(TIMEOUT, Box::pin(self.service_proxy(client, guest))),
+            timeout(TIMEOUT, kubelet(client, node)),
+            timeout(TIMEOUT, Box::pin(self.sign_in(client, settings))),
+        );
+        // An API server that answers otherwise is waiting for the provider's keys.
+        let hangs = || {
+            matches!(dns, Ok(Ok(_))).then(|| {
+                Some(Failure::new(
+                    "Nobody can sign in: the OIDC provider does not answer",
+                    "",
+                ))
+            })
+        };
+        let sign_in = sign_in.map_or_else(|_| hangs(), Result::ok);
+        let [dns, proxy] = [dns, proxy].map(|result| result.ok()?.ok());
+        [dns, proxy, kubelet.ok().flatten(), sign_in]
+    }
+
+    async fn dns(&self, client: &Client) -> Result<Option<Failure>, Error> {
+        const EFFECT: &str = "DNS is down";
+        let api = Api::<EndpointSlice>::namespaced(client.clone(), SYSTEM);
+        let params = ListParams::default()
+            .labels("kubernetes.io/service-name=kube-dns")
+            .limit(10);
+        let slices = self
+            .calls
+            .with_timeout("list EndpointSlices".to_owned(), api.list(&params));
+        let slices = slices.await.map_err(Error::Guest)?;
+        let mut endpoints = slices.iter().flat_map(|slice| &slice.endpoints);
+        let Some(ready) =
+            endpoints.find(|own| own.conditions.iter().all(|own| own.ready != Some(false)))
+        else {
+            let cause = self.pod_failure(client, SYSTEM, "k8s-app=kube-dns").await?;
+            return Ok(Some(explain(
+                EFFECT,
+                cause,
+                "Service kube-system/kube-dns has no ready Pod",
+            )));
+        };
+        let pod = ready.target_ref.as_ref().and_then(|own| own.name.as_ref());
+        if pod.is_some_and(|name| name.starts_with("coredns-")) {
+            return self
+                .permission(client, "DNS learns of no change", "coredns")
+                .await;
+        }
+        Ok(None)
+    }
+
+    async fn service_proxy(
+        &self,
+        client: &Client,
+        guest: &Guest,
+    ) -> Result<Option<Failure>, Error> {
+        let Some(pods) = guest.kube_proxy else {
+            return Ok(None);
+        };
+        let ready = guest.nodes.values().filter(|node| node.ready).count();
+        if (pods.available as usize) < ready.min(pods.desired as usize) {
+            let cause = self
+                .pod_failure(client, SYSTEM, "k8s-app=kube-proxy")
+                .await?;
+            let otherwise = "DaemonSet kube-system/kube-proxy has no ready Pod there";
+            return Ok(Some(explain(
+                "Services do not work on some Nodes",
+                cause,
+                otherwise,
+            )));
+        }
+        self.permission(
+            client,
+            "Services follow no change of their Pods",
+            "kube-proxy",
+        )
+        .await
+    }
+
+    /// A component that has lost its role stays ready, and serves what it last knew.
+    async fn permission(
+        &self,
+        client: &Client,
+        effect: &str,
+        account: &str,
+    ) -> Result<Option<Failure>, Error> {
+        let review = json!({ "apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview", "spec": {
+            "user": format!("system:serviceaccount:{SYSTEM}:{account}"),
+            "groups": ["system:serviceaccounts", format!("system:serviceaccounts:{SYSTEM}"), "system:authenticated"],
+            "resourceAttributes": { "group": "discovery.k8s.io", "resource": "endpointslices", "verb": "watch" },
+        }});
+        let answer: SubjectAccessReview = self.review(client, &review).await?;
+        let cause = format!(
+            "{effect}: ServiceAccount {SYSTEM}/{account} may not watch EndpointSlices; restore its ClusterRoleBinding"
+        );
+        Ok(answer
+            .status
+            .filter(|status| !status.allowed)
+            .map(|_| Failure::new(&cause, "")))
+    }
+
+    /// The API server's route to the provider counts, so it is asked to verify a token without a signature.
+    async fn sign_in(
+        &self,
+        client: &Client,
+        settings: &ControlPlane,
+    ) -> Result<Option<Failure>, Error> {
+        let Some(oidc) = &settings.oidc else {
+            return Ok(None);
+        };
+        let algorithms = settings.api_server.extra_args.get("oidc-signing-algs");
+        let algorithm = algorithms
+            .and_then(|all| all.split(',').next())
+            .unwrap_or("RS256");
+        let parts = [
+            json!({ "alg": algorithm, "kid": "guestcluster-probe" }),
+            json!({ "iss": oidc.issuer_url, "aud": oidc.client_id, "exp": u32::MAX }),
+            json!("unsigned"),
+        ];
+        let token = parts
+            .map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string()))
+            .join(".");
+        let review = json!({ "apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": { "token": token } });
+        let answer: TokenReview = self.review(client, &review).await?;
+        let error = answer
+            .status
+            .and_then(|status| status.error)
+            .unwrap_or_default();
+        let lacks_keys = ["not initialized", "fetching keys"]
+            .iter()
+            .any(|sign| error.contains(sign));
+        let cause = format!(
+            "Nobody can sign in: the API server cannot get the keys of {}",
+            oidc.issuer_url
+        );
+        Ok(lacks_keys.then(|| Failure::new(&cause, &format!(": {}", quote(&error)))))
+    }
+
+    async fn review<K>(&self, client: &Client, body: &serde_json::Value) -> Result<K, Error>
+    where
+        K: guestcluster_runtime::apply::Object,
+    {
+        let created = self
+            .calls
+            .create(&Api::<K>::all(client.clone()), body)
+            .await;
+        Ok(created.map_err(Error::Guest)?.into_object())
+    }
+}
+
+/// Takes the way of `kubectl logs` and `exec`.
+async fn kubelet(client: &Client, node: &str) -> Option<Option<Failure>> {
+    let request = http::Request::get(format!("/api/v1/nodes/{node}/proxy/healthz"));
+    match client.request_text(request.body(Vec::new()).ok()?).await {
+        Ok(_) => Some(None),
+        Err(kube::Error::Api(status)) if ![404, 429].contains(&status.code) => {
+            let cause = format!("kubectl logs and exec fail on Node {node}");
+            Some(Some(Failure::new(
+                &cause,
+                &format!(": {}", quote(status.message.trim())),
+            )))
+        }
+        Err(_) => None,
+    }
+}
+
+fn explain(effect: &str, cause: Option<Failure>, otherwise: &str) -> Failure {
+    let cause = cause.map_or_else(|| otherwise.to_owned(), |own| own.message);
+    // Each of the Pods may be the one that is found, so only the effect identifies the failure.
+    Failure {
+        key: format!("{effect} {}", cause == otherwise),
+        ..Failure::new(effect, &format!(": {cause}"))
+    }
+}

@@ -1,0 +1,144 @@
+//! Group `outages`: what applications see when a host dies, and what status says when they are down.
+
+use std::net::Ipv4Addr;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use guestcluster_infra::faults::Fault;
+use serde_json::json;
+
+use crate::cluster::{Cluster, READY_TIMEOUT};
+use crate::env::TestEnv;
+use crate::scenario;
+use crate::security::guest_kubectl;
+use crate::services::app;
+use crate::suite::Scenario;
+use crate::wait::until;
+
+/// With half of the backends dead, so many requests in a row do not succeed by chance.
+const STREAK: u32 = 30;
+
+/// The scenarios, in order.
+pub fn scenarios() -> Vec<Scenario> {
+    vec![
+        scenario!(create, prerequisite),
+        scenario!(worker_host_dies, faults),
+        scenario!(broken_components_are_named),
+    ]
+}
+
+const fn cluster(env: &TestEnv) -> Cluster<'_> {
+    Cluster::new(env, "outages", "shop")
+}
+
+/// Each machine has a host of its own, and nothing answers at the OIDC provider's address.
+async fn create(env: &TestEnv) -> Result<()> {
+    let oidc = json!({ "issuerURL": "https://127.0.0.1:9", "clientID": "shop" });
+    let spec = json!({
+        "controlPlane": { "replicas": 1, "oidc": oidc },
+        "workers": [{ "name": "general", "replicas": 2, "maxPerHost": 1 }],
+    });
+    cluster(env).apply(2, &spec).await?;
+    cluster(env).wait_until_healthy(1, 2).await
+}
+
+/// Nobody fences the host. Requests, the replica and the pool's capacity return all the same, and the
+/// first worker keeps its place once its host is back.
+async fn worker_host_dies(env: &TestEnv) -> Result<()> {
+    let (cluster, worker) = (cluster(env), "shop-general-1");
+    let address = app::publish(&cluster, app::NAME, &json!({})).await?;
+    let nodes = async |condition: &str| {
+        let line = format!(
+            "get pods -l app=web -o jsonpath={{.items[?(@.status.{condition})].spec.nodeName}}"
+        );
+        guest_kubectl(&cluster, &line, "").await
+    };
+    let running = nodes("phase==\"Running\"").await?;
+    ensure!(
+        running.contains(worker) && running.contains("general-2"),
+        "the replicas run on {running}"
+    );
+    let (host, before) = (cluster.host_of(worker).await?, cluster.vms().await?);
+    env.fault(Fault::KillHost(host.clone())).await?;
+    let start = Instant::now();
+    let is_ready = async |name: &str| {
+        anyhow::Ok(
+            cluster
+                .nodes()
+                .await?
+                .get(name)
+                .is_some_and(crate::cluster::is_ready),
+        )
+    };
+    let requests = async {
+        let last_failure = last_failed_request(address, start).await?;
+        let message = "requests failed until the guest itself found the Node NotReady";
+        ensure!(is_ready(worker).await?, message);
+        Ok(last_failure)
+    };
+    let replica = until("the replica runs elsewhere", READY_TIMEOUT, || async {
+        let elsewhere = nodes("phase==\"Running\"").await?;
+        let elsewhere = elsewhere.split(' ').filter(|node| *node != worker);
+        Ok((elsewhere.count() >= 2).then(|| start.elapsed()))
+    });
+    let capacity = until("another worker is Ready", READY_TIMEOUT * 2, || async {
+        Ok(is_ready("shop-general-3").await?.then(|| start.elapsed()))
+    });
+    let times = futures::try_join!(requests, replica, capacity);
+    env.fault(Fault::ReviveHost(host)).await?;
+    let (requests, replica, capacity) = times?;
+    println!(
+        "  last failed request {requests:.0?}, replica {replica:.0?}, capacity {capacity:.0?}"
+    );
+    cluster.wait_until_healthy(1, 2).await?;
+    let after = cluster.vms().await?;
+    ensure!(
+        after.keys().eq(before.keys()),
+        "the machines are {:?}",
+        after.keys()
+    );
+    Ok(())
+}
+
+async fn last_failed_request(address: Ipv4Addr, start: Instant) -> Result<Duration> {
+    let (mut streak, mut last_failure) = (0, Duration::ZERO);
+    while streak < STREAK {
+        let sent = start.elapsed();
+        ensure!(sent < READY_TIMEOUT, "requests still fail");
+        streak += 1;
+        if app::fetch((address, 80).into()).await.is_err() {
+            (streak, last_failure) = (0, sent);
+        }
+    }
+    Ok(last_failure)
+}
+
+/// The guest stays Ready, and a condition has each cause.
+async fn broken_components_are_named(env: &TestEnv) -> Result<()> {
+    let cluster = cluster(env);
+    for line in [
+        r#"-n kube-system patch configmap coredns -p {"data":{"Corefile":".:53\u0020{\nforwrad\n}"}}"#,
+        "-n kube-system delete pods -l k8s-app=kube-dns --wait=false",
+        "delete clusterrolebinding kubeadm:node-proxier",
+    ] {
+        guest_kubectl(&cluster, line, "").await?;
+    }
+    let start = Instant::now();
+    let message = until("status names the outages", READY_TIMEOUT, || async {
+        let conditions = cluster.get().await?.status.unwrap_or_default().conditions;
+        let found = conditions
+            .into_iter()
+            .find(|c| c.type_ == "ComponentsHealthy");
+        let message = found.context("no such condition")?.message;
+        let causes = ["forwrad", "kube-proxy may not watch", "Nobody can sign in"];
+        ensure!(
+            causes.iter().all(|cause| message.contains(cause)),
+            "{message}"
+        );
+        Ok(Some(message))
+    });
+    println!("  {} after {:.0?}", message.await?, start.elapsed());
+    let list = env.plugin(&["list", "-n", cluster.namespace]).await?;
+    ensure!(list.contains("ComponentFailing"), "{list}");
+    cluster.delete().await
+}
