@@ -47,6 +47,19 @@ pub fn schemaless_crd(group: &str, version: &str, kind: &str) -> String {
     .to_string()
 }
 
+/// Returns a site that can provide volumes, with one machine.
+fn site() -> Observed {
+    let mut observed = Observed::default();
+    observed.infra.default_storage_class = Some("standard".to_owned());
+    observed.infra.storage_classes.insert("standard".to_owned());
+    observed.vms.entry("prod-cp-1".to_owned()).or_default();
+    observed
+        .secrets
+        .entry("prod-guest-csi".to_owned())
+        .or_default();
+    observed
+}
+
 /// Creates the driver's objects. The same API server stands in for the guest.
 async fn deploy(cluster: &Cluster) {
     let (admin, operator) = (cluster.admin(), cluster.user(OPERATOR));
@@ -60,14 +73,7 @@ async fn deploy(cluster: &Cluster) {
         &Settings::default(),
     )
     .unwrap();
-    let mut observed = Observed::default();
-    observed.infra.default_storage_class = Some("standard".to_owned());
-    observed.infra.storage_classes.insert("standard".to_owned());
-    observed.vms.entry("prod-cp-1".to_owned()).or_default();
-    observed
-        .secrets
-        .entry("prod-guest-csi".to_owned())
-        .or_default();
+    let observed = site();
     let objects = guest::objects(&desired, &observed).unwrap().into_iter();
     let (crds, others): (Vec<_>, _) =
         objects.partition(|one| one["kind"] == "CustomResourceDefinition");

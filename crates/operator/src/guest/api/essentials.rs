@@ -7,12 +7,14 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use guestcluster_api::quoted::quote;
 use guestcluster_api::spec::ControlPlane;
 use guestcluster_planner::model::observed::Guest;
+use guestcluster_runtime::apply::Object;
 use k8s_openapi::api::authentication::v1::TokenReview;
 use k8s_openapi::api::authorization::v1::SubjectAccessReview;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use kube::api::ListParams;
+use kube::api::{ListParams, PostParams};
 use kube::{Api, Client};
-use serde_json::json;
+use serde::Serialize;
+use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::GuestApi;
@@ -126,7 +128,7 @@ impl GuestApi<'_> {
             "groups": ["system:serviceaccounts", format!("system:serviceaccounts:{SYSTEM}"), "system:authenticated"],
             "resourceAttributes": { "group": "discovery.k8s.io", "resource": "endpointslices", "verb": "watch" },
         }});
-        let answer: SubjectAccessReview = self.review(client, &review).await?;
+        let answer: SubjectAccessReview = self.review(client, review).await?;
         let cause = format!(
             "{effect}: ServiceAccount {SYSTEM}/{account} may not watch EndpointSlices; restore its ClusterRoleBinding"
         );
@@ -158,7 +160,7 @@ impl GuestApi<'_> {
             .map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string()))
             .join(".");
         let review = json!({ "apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": { "token": token } });
-        let answer: TokenReview = self.review(client, &review).await?;
+        let answer: TokenReview = self.review(client, review).await?;
         let error = answer
             .status
             .and_then(|status| status.error)
@@ -173,15 +175,19 @@ impl GuestApi<'_> {
         Ok(lacks_keys.then(|| Failure::new(&cause, &format!(": {}", quote(&error)))))
     }
 
-    async fn review<K>(&self, client: &Client, body: &serde_json::Value) -> Result<K, Error>
-    where
-        K: guestcluster_runtime::apply::Object,
-    {
-        let created = self
-            .calls
-            .create(&Api::<K>::all(client.clone()), body)
-            .await;
-        Ok(created.map_err(Error::Guest)?.into_object())
+    async fn review<K: Object + Serialize>(
+        &self,
+        client: &Client,
+        body: Value,
+    ) -> Result<K, Error> {
+        let review =
+            serde_json::from_value(body).map_err(|error| Error::Malformed(error.to_string()))?;
+        let (api, params) = (Api::<K>::all(client.clone()), PostParams::default());
+        let answer = self.calls.with_timeout(
+            format!("create {}", K::kind(&())),
+            api.create(&params, &review),
+        );
+        answer.await.map_err(Error::Guest)
     }
 }
 
