@@ -98,7 +98,8 @@ fn offers_only_allowed_storage_classes() {
     settings.csi.allow_default_class = false;
     let desired = Desired::parse(&cluster, &settings).unwrap();
     let world = settled(cluster);
-    let observed = world.observe();
+    let mut observed = world.observe();
+    observed.infra.storage_classes.insert("ceph".to_owned());
     let objects = guest::objects(&desired, &observed).unwrap();
     let classes = objects
         .iter()
