@@ -121,6 +121,9 @@ impl Objects {
                 json!({ "kind": "APIResourceList", "resources": [kind] }),
             );
         }
+        if request.path.ends_with("/proxy/healthz") {
+            return Reply::Text(200, "ok".to_owned());
+        }
         let Some(target) = request.resource_path() else {
             return not_found("", "");
         };
