@@ -28,7 +28,7 @@ pub fn fencing(cluster: &Snapshot) -> Read<Outcome> {
         Outcome::pass("Harvester releases the VMs of a dead host")
     } else {
         Outcome::warn(
-            "no fencer was found, so the StatefulSets of a dead host's workers wait for a person",
+            "no fencer was found, so StatefulSets on a dead host's workers need manual intervention",
             "install one that powers the host off and gives it the out-of-service taint, such as NodeHealthCheck",
         )
     })

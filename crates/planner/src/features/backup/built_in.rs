@@ -18,7 +18,7 @@ use crate::manifests;
 use crate::model::desired::Identity;
 use crate::model::resolved::ResolvedGuest;
 
-/// A week of backups of an etcd at its default quota. A larger PVC is left as it is.
+/// A PVC that was enlarged is left as it is.
 const SIZE: &str = "5Gi";
 
 /// What the two objects should be.
