@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::ValueEnum;
+use guestcluster_api::backup::BackupPolicy;
 use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::host_maintenance::HostMaintenance;
 use guestcluster_api::labels;
@@ -78,7 +79,9 @@ impl Experiment {
                 Some("needs a class with network.mtu.verify")
             }
             Self::Restore | Self::Upgrade | Self::UndoUpgrade | Self::Recreate
-                if of_class.as_ref().is_some_and(|spec| spec.backup.is_none()) =>
+                if of_class
+                    .as_ref()
+                    .is_some_and(|spec| spec.backups().is_none_or(BackupPolicy::is_built_in)) =>
             {
                 Some("needs a class with a backup destination")
             }
@@ -114,15 +117,15 @@ impl Experiment {
             Self::KillMember => kill_member(guest, before).await,
             Self::RestartAll => restart_all(guest).await,
             Self::ReplaceControlPlane => replace_control_plane(guest, before).await,
-            Self::Restore => super::restore::run(guest, before).await,
+            Self::Restore => super::restore::run(guest).await,
             Self::LongConnections => long_connections::run(guest, options.hold).await,
             Self::Tenant => tenant::run(guest, before, connection, options).await,
             Self::Contention => contention::run(guest, before, options).await,
             Self::Faults => bail!("it needs --faults"),
             Self::Fault(fault) => faults::run(guest, before, connection, fault, options.hold).await,
-            Self::Upgrade => upgrade::run(guest, before, options).await,
+            Self::Upgrade => upgrade::run(guest, options).await,
             Self::UndoUpgrade => upgrade::undo(guest, connection).await,
-            Self::Recreate => recreate::run(guest, before, connection).await,
+            Self::Recreate => recreate::run(guest, connection).await,
         }
     }
 }

@@ -3,7 +3,6 @@
 use anyhow::{Context as _, Result, ensure};
 use guestcluster_api::backup::GuestClusterBackup;
 use guestcluster_api::labels;
-use guestcluster_api::status::GuestClusterStatus;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, ResourceExt};
@@ -15,11 +14,7 @@ use crate::connection::{Connection, list};
 
 const CLAIM: &str = "gameday";
 
-pub(super) async fn run(
-    guest: &Guest,
-    before: &GuestClusterStatus,
-    connection: &Connection,
-) -> Result<String> {
+pub(super) async fn run(guest: &Guest, connection: &Connection) -> Result<String> {
     let (cluster, backup) = (guest.in_force().await?, format!("{}-recreate", guest.name));
     let has_volume = cluster.running.volumes.iter().any(|own| own.enabled)
         && cluster
@@ -35,7 +30,7 @@ pub(super) async fn run(
         .await?;
     }
     label_secrets(guest).await?;
-    restore::back_up(guest, before, &backup).await?;
+    restore::back_up(guest, &backup).await?;
     if has_volume {
         wait_for_snapshots(guest, &backup).await?;
     }

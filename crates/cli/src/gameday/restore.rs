@@ -3,11 +3,10 @@
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use guestcluster_api::backup::{BackupPhase, GuestClusterBackup, IDENTITY_KEY};
-use guestcluster_api::conditions::{ConditionType, Reason};
+use guestcluster_api::backup::{BackupPhase, BackupPolicy, GuestClusterBackup, IDENTITY_KEY};
+use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::labels;
 use guestcluster_api::restore::{RestorePhase, RestoreRequest};
-use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_backup::Keys;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
 use serde_json::{Value, json};
@@ -16,8 +15,13 @@ use super::guest::{Guest, condition};
 use super::process;
 use crate::connection::Connection;
 
-pub(super) async fn run(guest: &Guest, before: &GuestClusterStatus) -> Result<String> {
-    let request = back_up(guest, before, &guest.name).await?;
+pub(super) async fn run(guest: &Guest) -> Result<String> {
+    let storage = if lacks_destination(guest).await? {
+        "a temporary PVC"
+    } else {
+        "its configured destination"
+    };
+    let request = back_up(guest, &guest.name).await?;
     guest.edit(json!({ "restore": request })).await?;
     let restore = guest.until(async || {
         let status = guest.status().await?;
@@ -36,26 +40,19 @@ pub(super) async fn run(guest: &Guest, before: &GuestClusterStatus) -> Result<St
         restore.message.unwrap_or_default()
     );
     ensure_rewound(guest, &guest.name).await?;
-    let storage = if lacks_destination(before)? {
-        "a temporary PVC"
-    } else {
-        "its configured destination"
-    };
     Ok(format!("Restored a backup from {storage}"))
 }
 
-fn lacks_destination(status: &GuestClusterStatus) -> Result<bool> {
-    let reason = &condition(status, ConditionType::BackupHealthy)?.reason;
-    Ok(reason == Reason::BackupNotConfigured.as_str())
+/// A manual backup would make the built-in storage outlive the game day.
+async fn lacks_destination(guest: &Guest) -> Result<bool> {
+    let cluster = guest.in_force().await?;
+    let policy = cluster.running.backups();
+    Ok(policy.is_none_or(BackupPolicy::is_built_in))
 }
 
 /// Takes a backup, and then writes a marker of the same name, which its restore must drop.
-pub(super) async fn back_up(
-    guest: &Guest,
-    before: &GuestClusterStatus,
-    name: &str,
-) -> Result<RestoreRequest> {
-    if lacks_destination(before)? {
+pub(super) async fn back_up(guest: &Guest, name: &str) -> Result<RestoreRequest> {
+    if lacks_destination(guest).await? {
         add_temporary_storage(guest).await?;
     }
     let request = take_backup(guest, name).await?;

@@ -2,7 +2,6 @@
 
 use anyhow::{Context as _, Result, ensure};
 use guestcluster_api::spec::{GuestClusterSpec, Image};
-use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_planner::facts::machines::recorded;
 use guestcluster_runtime::store::NamespacedName;
 use serde_json::{Value, json};
@@ -44,13 +43,9 @@ pub(super) fn check_images(spec: &GuestClusterSpec, options: &Options) -> Result
     Ok(())
 }
 
-pub(super) async fn run(
-    guest: &Guest,
-    before: &GuestClusterStatus,
-    options: &Options,
-) -> Result<String> {
+pub(super) async fn run(guest: &Guest, options: &Options) -> Result<String> {
     let (new, old) = edits(guest, options).await?;
-    restore::back_up(guest, before, &backup_name(guest)).await?;
+    restore::back_up(guest, &backup_name(guest)).await?;
     guest.before_upgrade.replace(Some(old));
     guest.edit(new.clone()).await?;
     wait_for_version(guest, &new).await

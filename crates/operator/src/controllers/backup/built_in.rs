@@ -1,4 +1,4 @@
-//! Creates the PVC and the key of backups without a destination, and sets their owner.
+//! Creates the PVC and the key of backups without a destination, and releases them.
 
 use guestcluster_api::{labels, names};
 use guestcluster_backup::Keys;
@@ -70,14 +70,11 @@ impl Reconcile<'_> {
             .labels()
             .get(labels::BACKUP_OF)
             .is_some_and(|of| **of == *self.guest.name);
-        let owners = wanted.owners.as_ref().filter(|_| is_ours);
-        if let Some(owners) =
-            owners.filter(|owners| json!(owners) != json!(live.owner_references()))
-        {
+        if wanted.is_released && is_ours && !live.owner_references().is_empty() {
             self.context.leader.check()?;
             let operations = json!([
                 { "op": "test", "path": "/metadata/uid", "value": live.uid() },
-                { "op": "add", "path": "/metadata/ownerReferences", "value": owners },
+                { "op": "remove", "path": "/metadata/ownerReferences" },
             ]);
             writer.patch(&self.api::<K>(), &name, operations).await?;
         }

@@ -1,7 +1,8 @@
 //! The PVC and the key of backups without a destination.
 //!
 //! The GuestCluster owns both, so they go with it. Someone who takes a backup by hand may be about to
-//! delete the guest and recreate it, so then they have no owner.
+//! delete the guest and recreate it, so that releases them. They never get an owner again, because a
+//! file outlives its GuestClusterBackup.
 
 use guestcluster_api::backup::{
     BackupLocation, BackupPhase, BackupPolicy, GuestClusterBackup, IDENTITY_KEY,
@@ -26,8 +27,8 @@ const SIZE: &str = "5Gi";
 pub struct Wanted {
     /// They are created if they are missing.
     pub must_exist: bool,
-    /// Their `ownerReferences`, unless those stay as they are.
-    pub owners: Option<Vec<Value>>,
+    /// They must have no owner.
+    pub is_released: bool,
 }
 
 /// Returns `None` if neither the policy nor a backup uses them.
@@ -38,22 +39,14 @@ pub fn wanted(input: &Input<'_>) -> Option<Wanted> {
     if !is_destination && stored().next().is_none() {
         return None;
     }
-    let is_kept = stored().any(|backup| {
-        trigger(backup).is_none() && phase(backup) != BackupPhase::Failed && !backup.spec.expire
-    });
+    let is_manual = |backup| trigger(backup).is_none() && phase(backup) != BackupPhase::Failed;
     let cluster = input.cluster.filter(|cluster| !cluster.running.paused);
-    // An orphaning deletion removes the owner, and must not find it set again.
     let live = cluster.filter(|cluster| cluster.metadata.deletion_timestamp.is_none());
-    let owners = if is_kept {
-        cluster.map(|_| Vec::new())
-    } else {
-        live.map(|cluster| vec![manifests::owner(&Identity::of(cluster))])
-    };
     // Until then, the machines come first in a quota.
     let is_due = |cluster| !input.backups.is_empty() || has_started(cluster, input.now);
     Some(Wanted {
         must_exist: is_destination && live.is_some_and(is_due),
-        owners,
+        is_released: cluster.is_some() && stored().any(|backup| is_manual(backup)),
     })
 }
 
@@ -79,10 +72,11 @@ pub(super) fn is_lost(input: &Input<'_>, backup: &GuestClusterBackup, storage: &
 
 fn metadata(cluster: &ResolvedGuest, wanted: &Wanted) -> Value {
     let name = cluster.name_any();
+    let owner = (!wanted.is_released).then(|| manifests::owner(&Identity::of(cluster)));
     json!({
         "name": names::backup_storage(&name),
         "labels": { labels::BACKUP_STORAGE: "true", labels::BACKUP_OF: name },
-        "ownerReferences": wanted.owners,
+        "ownerReferences": Vec::from_iter(owner),
     })
 }
 

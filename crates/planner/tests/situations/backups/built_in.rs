@@ -1,7 +1,7 @@
 //! Backups without a destination.
 
 use guestcluster_planner::features::backup::Claim;
-use guestcluster_planner::features::backup::built_in::{Wanted, wanted};
+use guestcluster_planner::features::backup::built_in::{Wanted, claim, wanted};
 
 use super::*;
 
@@ -98,21 +98,25 @@ fn status_counts_the_volumes_that_are_left_out(
 #[test]
 fn the_storage_goes_with_the_guest_unless_it_has_a_manual_backup() {
     let mut site = site();
-    let owners = |site: &Site| storage(site).unwrap().owners.map(|all| all.len());
+    let owners = |site: &Site| {
+        let claim = claim(&site.guest.clone().into(), &storage(site).unwrap());
+        claim["metadata"]["ownerReferences"]
+            .as_array()
+            .unwrap()
+            .len()
+    };
     site.run(2);
-    assert_eq!(owners(&site), Some(1));
+    assert_eq!(owners(&site), 1);
     site.request();
     site.step();
-    assert_eq!(owners(&site), Some(0), "before its Pod starts");
+    assert_eq!(owners(&site), 0, "before its Pod starts");
     site.run(2);
-    site.backups[1].spec.expire = true;
-    assert_eq!(owners(&site), Some(1));
     site.guest.metadata.deletion_timestamp = Some(Time(site.now));
-    assert_eq!(
-        storage(&site),
-        Some(Wanted::default()),
-        "an orphaning stands"
-    );
+    let released = Wanted {
+        must_exist: false,
+        is_released: true,
+    };
+    assert_eq!(storage(&site), Some(released));
     assert_eq!(storage(&Site::new()), None);
 }
 
