@@ -68,7 +68,7 @@ pub fn status(
         observed_generation: Some(desired.identity.generation),
         conditions: Vec::new(),
         rejected_writes: conditions::rejected_writes(observed, plan),
-        addons: addons::statuses(desired, observed, previous),
+        addons: addons::statuses(desired, observed, plan.addons.as_ref(), previous),
         node_images,
         next_node_image,
         pinned_release: previous.pinned_release.clone().filter(|_| {

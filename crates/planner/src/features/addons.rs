@@ -15,6 +15,7 @@ use guestcluster_api::labels::Role;
 use guestcluster_api::spec::Cni;
 use guestcluster_api::status::{AddonPhase, AddonStatus, GuestClusterStatus};
 use serde_json::{Value, json};
+use std::borrow::Cow;
 
 use crate::facts::Context;
 use crate::facts::machines::MachineView;
@@ -181,6 +182,7 @@ fn epoch(context: &Context<'_>) -> String {
 pub(crate) fn statuses(
     desired: &Desired,
     observed: &Observed,
+    request: Option<&Request>,
     previous: &GuestClusterStatus,
 ) -> Vec<AddonStatus> {
     let known = observed.addons.as_ref().unwrap_or(&previous.addons);
@@ -195,7 +197,10 @@ pub(crate) fn statuses(
             revision,
         })
     };
-    let addons = desired_addons(desired, observed);
+    let addons = request.map_or_else(
+        || Cow::Owned(desired_addons(desired, observed)),
+        |request| Cow::Borrowed(&request.addons),
+    );
     let removed = known
         .iter()
         .filter(|status| addons.iter().all(|addon| addon.name != status.name))

@@ -3,7 +3,7 @@
 use croner::Cron;
 use croner::parser::{CronParser, Seconds, Year};
 use jiff1::civil::DateTime;
-use jiff1::tz::TimeZone;
+use jiff1::tz::{Offset, TimeZone};
 use k8s_openapi::jiff::Timestamp;
 
 pub(crate) struct Schedule(Cron);
@@ -58,9 +58,10 @@ impl Schedule {
 
 /// croner and kube use different versions of jiff.
 fn to_civil(time: Timestamp) -> Option<DateTime> {
-    time.strftime("%FT%T").to_string().parse().ok()
+    let time = jiff1::Timestamp::from_second(time.as_second()).ok()?;
+    Some(Offset::UTC.to_datetime(time))
 }
 
 fn from_civil(time: DateTime) -> Option<Timestamp> {
-    format!("{time}Z").parse().ok()
+    Timestamp::from_second(Offset::UTC.to_timestamp(time).ok()?.as_second()).ok()
 }
