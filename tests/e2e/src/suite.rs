@@ -27,6 +27,8 @@ enum Needs {
     ClusterApi,
     /// Real hosts with upstream's CDI and CSI driver.
     Upstream,
+    /// Real hosts with upstream's CSI driver.
+    CsiDriver,
     /// The Cluster Autoscaler's binary.
     Autoscaler,
     /// Velero, kubelogin and kstatus.
@@ -82,6 +84,13 @@ impl Scenario {
     #[must_use]
     pub const fn upstream(mut self) -> Self {
         self.needs = Needs::Upstream;
+        self
+    }
+
+    /// Needs upstream's CSI driver, with any CDI.
+    #[must_use]
+    pub const fn csi_driver(mut self) -> Self {
+        self.needs = Needs::CsiDriver;
         self
     }
 
@@ -250,7 +259,12 @@ pub async fn run(group: &Group, env: &mut TestEnv) -> anyhow::Result<Outcome> {
             println!("{name}: skipped, it needs the local infrastructure");
             continue;
         }
-        if scenario.needs == Needs::Upstream && !env.infra()?.options().has_upstream_images() {
+        let lacks_images = match scenario.needs {
+            Needs::Upstream => !env.infra()?.options().has_upstream_images(),
+            Needs::CsiDriver => !env.infra()?.options().has_csi_driver(),
+            _ => false,
+        };
+        if lacks_images {
             println!("{name}: skipped, it needs --images");
             continue;
         }

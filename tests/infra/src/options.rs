@@ -111,9 +111,16 @@ impl RunnerOptions {
 
     /// Returns whether CDI and the CSI driver are upstream's.
     pub fn has_upstream_images(&self) -> bool {
-        self.real
-            .as_ref()
-            .is_some_and(|real| real.upstream.is_some())
+        self.real.as_ref().is_some_and(|real| {
+            real.upstream
+                .iter()
+                .any(crate::real_hosts::Upstream::has_cdi)
+        })
+    }
+
+    /// Returns whether KubeVirt's CSI driver can run.
+    pub fn has_csi_driver(&self) -> bool {
+        self.real.iter().any(|real| real.upstream.is_some())
     }
 
     /// Returns whether real hosts can run two VMs. An emulated control plane alone fills two cores.

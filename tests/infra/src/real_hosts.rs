@@ -69,7 +69,7 @@ pub struct RealHosts {
     pub cilium: Option<Cilium>,
     /// Upstream's CDI and CSI driver. Without them, CDI is faked and guests have no volumes.
     pub upstream: Option<Upstream>,
-    /// The directory of the snapshot CRDs, with [`Self::upstream`].
+    /// The directory of the snapshot CRDs, with the CDI of [`Self::upstream`].
     pub snapshot_crds: Option<PathBuf>,
 }
 
@@ -106,12 +106,12 @@ impl RealHostOptions {
         images.extend(cilium.iter().flat_map(Cilium::images));
         let mut snapshot_crds = None;
         if let Some(upstream) = &upstream {
-            for disk in disks {
+            for disk in disks.iter().filter(|_| upstream.has_cdi()) {
                 images.push(images::container_disk(disk, progress)?);
             }
             let (sidecars, crds) = images::sidecars(progress)?;
             images.extend(sidecars);
-            snapshot_crds = Some(crds);
+            snapshot_crds = upstream.has_cdi().then_some(crds);
             images.extend(upstream.images());
         }
         Ok(RealHosts {

@@ -2,6 +2,7 @@
 //!
 //! An emulated control plane would leave them no CPU time.
 
+mod chart;
 mod member;
 mod migration;
 mod network;
@@ -38,6 +39,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(45);
 /// The scenarios, in order. The last one kills a host for good.
 pub fn scenarios() -> Vec<Scenario> {
     vec![
+        scenario!(chart::chart, csi_driver),
         scenario!(network::create, faults, prerequisite),
         scenario!(network::pods_reach_each_other, faults),
         scenario!(network::local_load_balancer_follows_its_pod, faults),

@@ -6,6 +6,7 @@ use super::cluster;
 use crate::cluster::{Cluster, READY_TIMEOUT};
 use crate::env::TestEnv;
 use crate::kubectl::kubectl;
+use crate::ordinary_chart;
 use crate::security::guest_kubectl;
 use crate::wait::until;
 
@@ -16,40 +17,10 @@ const CLAIM: &str = "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {na
 /// volumes, which an event tells the owner of a PVC.
 pub(super) async fn runs_an_ordinary_chart(env: &TestEnv) -> Result<()> {
     let cluster = cluster(env);
-    let file = tempfile::NamedTempFile::new()?;
-    serde_json::to_writer(&file, &cluster.kubeconfig().await?)?;
-    let line = format!(
-        "install shop {} -n shop --create-namespace --wait --timeout=10m --kubeconfig={}",
-        env.file("tests/e2e/chart").display(),
-        file.path().display()
-    );
-    env.helm(&line.split(' ').collect::<Vec<_>>()).await?;
+    ordinary_chart::install(&cluster, false).await?;
     guest_kubectl(&cluster, "apply -f -", CLAIM).await?;
-    for (line, expected) in [
-        (
-            "get hpa shop -o jsonpath={.status.conditions[*].reason}",
-            "ValidMetricFound",
-        ),
-        (
-            "get events --field-selector involvedObject.name=data",
-            "DeclarativeHotplugVolumes",
-        ),
-    ] {
-        until(expected, READY_TIMEOUT * 2, || async {
-            let found = guest_kubectl(&cluster, &format!("-n shop {line}"), "").await?;
-            ensure!(found.contains(expected), "{found}");
-            Ok(Some(()))
-        })
-        .await?;
-    }
-    until("the load balancer answers", READY_TIMEOUT, || async {
-        let line = "-n shop get service shop -o jsonpath={.status.loadBalancer.ingress[0].ip}";
-        let url = format!("http://{}", guest_kubectl(&cluster, line, "").await?);
-        let arguments = ["-sSfm5", "--noproxy", "*", &url];
-        let page = env.run("curl".as_ref(), &arguments, "");
-        Ok((page.await?.trim() == "open").then_some(()))
-    })
-    .await?;
+    let events = "get events --field-selector involvedObject.name=data";
+    ordinary_chart::wait_for_output(&cluster, events, "DeclarativeHotplugVolumes").await?;
     // An APIService that is down would hold this up.
     guest_kubectl(&cluster, "delete namespace shop --timeout=300s", "").await?;
     Ok(())

@@ -49,7 +49,7 @@ impl Installer<'_> {
 
     /// Installs CDI, or only its CRDs for the fake. KubeVirt's components look for them when they start.
     pub(crate) async fn cdi(&self) -> Result<()> {
-        let Some(upstream) = &self.real.upstream else {
+        let Some(upstream) = self.real.upstream.as_ref().filter(|own| own.has_cdi()) else {
             let crds = self.options.cdi_crds.display().to_string();
             self.kubectl
                 .run(&[&APPLY[..], &["-f", &crds]].concat(), String::new())
