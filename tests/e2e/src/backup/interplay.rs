@@ -1,7 +1,7 @@
 //! Backups and restores together with add-ons, deletion and recreated objects.
 
 use anyhow::{Context as _, Result, ensure};
-use guestcluster_api::backup::{FILE_ANNOTATION, GuestClusterBackup};
+use guestcluster_api::backup::{BackupLocation, FILE_ANNOTATION, GuestClusterBackup};
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::{labels, names};
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim};
@@ -109,9 +109,11 @@ pub(crate) async fn set_addons(cluster: &Cluster<'_>, addons: &[(&str, bool)]) -
     until("the add-ons are synced", TIMEOUT, || async {
         let object = cluster.get().await?;
         let status = object.status.unwrap_or_default();
+        let mut listed = status.addons;
+        listed.retain(|addon| !addon.name.starts_with("builtin."));
         let is_synced = status.observed_generation == object.metadata.generation
-            && status.addons.len() == addons.len()
-            && status.addons.iter().all(|addon| addon.message.is_empty());
+            && listed.len() == addons.len()
+            && listed.iter().all(|addon| addon.message.is_empty());
         Ok(is_synced.then_some(()))
     })
     .await
@@ -253,10 +255,15 @@ async fn wait_for_retention(cluster: &Cluster<'_>) -> Result<()> {
     .await
 }
 
-/// Returns the completed scheduled backups, by name.
+/// Returns the completed scheduled backups at a destination, by name.
 pub(crate) async fn scheduled(cluster: &Cluster<'_>) -> Result<Vec<GuestClusterBackup>> {
     let selector = ListParams::default().labels(&format!("{}=schedule", labels::BACKUP_TRIGGER));
     let mut all = api(cluster).list(&selector).await?.items;
-    all.retain(|backup| backup.status.iter().any(|status| status.result.is_some()));
+    let built_in = BackupLocation::built_in(cluster.name).destination;
+    all.retain(|backup| {
+        let completed = backup.status.iter().filter(|own| own.result.is_some());
+        let mut locations = completed.flat_map(|status| &status.location);
+        locations.any(|location| location.destination != built_in)
+    });
     Ok(all)
 }

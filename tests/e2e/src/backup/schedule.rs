@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use guestcluster_api::backup::GuestClusterBackup;
 use guestcluster_api::labels;
-use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
+use super::interplay::scheduled;
 use super::storage::{self, take};
 use crate::cluster::{Cluster, merge};
 use crate::env::{RELEASE, SYSTEM};
@@ -26,10 +26,8 @@ pub async fn on_pvc(cluster: &Cluster<'_>) -> Result<()> {
         &json!({ "schedule": EVERY_MINUTE, "keep": 1, "suspend": false }),
     );
     set_policy(cluster, policy).await?;
-    let selector = ListParams::default().labels(&format!("{}=schedule", labels::BACKUP_TRIGGER));
     let first = until("a scheduled backup", TIMEOUT, || async {
-        let mut all = api(cluster).list(&selector).await?.into_iter();
-        Ok(all.find(|backup| backup.status.iter().any(|status| status.result.is_some())))
+        Ok(scheduled(cluster).await?.into_iter().next())
     })
     .await?;
     let first_file = path(cluster, &first).await?;
@@ -114,8 +112,9 @@ async fn set_policy(cluster: &Cluster<'_>, mut policy: Value) -> Result<()> {
 }
 
 async fn finish(cluster: &Cluster<'_>) -> Result<()> {
-    patch_guest(cluster, json!({ "backup": null })).await?;
+    patch_guest(cluster, json!({ "backup": { "enabled": false } })).await?;
     wait_for_health(cluster, "BackupNotConfigured", "spec.backup").await?;
+    let selector = format!("{},!{}", labels::BACKUP_OF, labels::BACKUP_STORAGE);
     let list = [
         "-n",
         cluster.namespace,
@@ -123,12 +122,13 @@ async fn finish(cluster: &Cluster<'_>) -> Result<()> {
         "pods,secrets",
         "-oname",
         "-l",
-        labels::BACKUP_OF,
+        &selector,
     ];
     until("no backup Pods or Secrets", TIMEOUT, || async {
         Ok(cluster.env.kubectl(&list).await?.is_empty().then_some(()))
     })
     .await?;
+    patch_guest(cluster, json!({ "backup": null })).await?;
     cluster.wait_until_ready().await
 }
 
