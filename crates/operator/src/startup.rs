@@ -40,7 +40,7 @@ use crate::n_plus_one::Analyzer;
 use crate::secrets::SecretReader;
 use crate::secrets::key_pool::KeyPool;
 use crate::timing::{DEBOUNCE, STALL_TIMEOUT};
-use crate::writes::leader::{API_TIMEOUT, Leader};
+use crate::writes::leader::API_TIMEOUT;
 use args::Args;
 use election::Election;
 use tasks::Tasks;
@@ -95,7 +95,7 @@ pub async fn run(args: Args) -> anyhow::Result<Cause> {
         client,
     };
     diagnostics.register_leader_gauges(&context, watches.gates.clone());
-    if wait_until_ready(&context.leader, &watches.gates, &shutdown).await {
+    if wait_until_ready(&context, &watches.gates, &shutdown).await {
         tasks.fill_keys(fill_keys);
         tasks.monitor_hosts(&context, &queues.clusters);
         tasks.analyze(&context, &queues.clusters, &capi);
@@ -309,11 +309,14 @@ impl Diagnostics {
 }
 
 /// Waits for leadership and synced stores. Returns `false` on shutdown.
-async fn wait_until_ready(leader: &Leader, gates: &[SyncGate], shutdown: &Shutdown) -> bool {
+async fn wait_until_ready(context: &Controller, gates: &[SyncGate], shutdown: &Shutdown) -> bool {
     let ready = async {
-        let is_leader = leader.elected().await;
         wait_for_sync(gates).await;
-        is_leader
+        tokio::select! {
+            biased;
+            is_leader = context.leader.elected() => is_leader,
+            never = Box::pin(context.deputize()) => match never {},
+        }
     };
     tokio::select! {
         is_leader = ready => is_leader,

@@ -132,6 +132,23 @@ pub fn plan_for_invalid_spec(
     run(&context)
 }
 
+/// Plans only the removal of members on failed hosts from the endpoint.
+pub fn plan_failover(
+    desired: &Desired,
+    observed: &Observed,
+    previous: &GuestClusterStatus,
+    now: Timestamp,
+) -> Plan {
+    let (context, mut plan) = (
+        Context::new(desired, observed, previous, now),
+        PlanBuilder::default(),
+    );
+    if context.runs(Activity::HostDrain) {
+        failover::step(&context, &mut plan);
+    }
+    plan.inner
+}
+
 /// Nothing else may follow a spec that its class has not accepted.
 fn revoke_only(context: &Context<'_>) -> Plan {
     let mut plan = PlanBuilder::default();

@@ -79,6 +79,8 @@ pub enum Leadership {
     Standby {
         /// The last known holder.
         leader: Option<String>,
+        /// It has missed a renewal, so it may be dead.
+        is_overdue: bool,
     },
     /// Holding the Lease.
     Leading {
@@ -149,7 +151,10 @@ impl<A: LeaseApi> Elector<A> {
         if timing.retry >= timing.deadline || timing.deadline >= timing.duration {
             return Err(LeaseError::Timing(timing));
         }
-        let (leadership, receiver) = watch::channel(Leadership::Standby { leader: None });
+        let (leadership, receiver) = watch::channel(Leadership::Standby {
+            leader: None,
+            is_overdue: false,
+        });
         let observed = ObservedLease {
             lease: None,
             since: monotonic(),
@@ -248,14 +253,12 @@ impl<A: LeaseApi> Elector<A> {
         self.observed = before.update(lease, monotonic(), &self.me);
         if !self.observed.is_held_by(&self.me) {
             let leader = self.observed.holder().map(str::to_owned);
-            let state = self.leadership.borrow().clone();
-            match state {
-                Leadership::Leading { .. } => return Err(LeaseError::Lost(leader)),
-                Leadership::Standby { leader: known } if known != leader => {
-                    self.leadership.send_replace(Leadership::Standby { leader });
-                }
-                Leadership::Standby { .. } | Leadership::Over => {}
+            if matches!(*self.leadership.borrow(), Leadership::Leading { .. }) {
+                return Err(LeaseError::Lost(leader));
             }
+            let is_overdue = sent >= self.observed.since + self.me.timing.retry;
+            self.leadership
+                .send_replace(Leadership::Standby { leader, is_overdue });
         }
         Ok(true)
     }

@@ -5,6 +5,7 @@ pub mod backup;
 pub mod baking;
 pub mod fleet;
 pub mod growth;
+pub mod host_loss;
 pub mod life;
 pub(crate) mod operator;
 pub mod pace;

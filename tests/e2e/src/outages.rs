@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use guestcluster_infra::faults::Fault;
 use serde_json::json;
 
-use crate::cluster::{Cluster, READY_TIMEOUT};
+use crate::cluster::{Cluster, READY_TIMEOUT, is_ready};
 use crate::env::TestEnv;
 use crate::scenario;
 use crate::security::guest_kubectl;
@@ -17,6 +17,8 @@ use crate::wait::until;
 
 /// With half of the backends dead, so many requests in a row do not succeed by chance.
 const STREAK: u32 = 30;
+/// A request to a dead backend takes this long to fail.
+const MARGIN: Duration = Duration::from_secs(3);
 
 /// The scenarios, in order.
 pub fn scenarios() -> Vec<Scenario> {
@@ -47,46 +49,16 @@ async fn create(env: &TestEnv) -> Result<()> {
 async fn worker_host_dies(env: &TestEnv) -> Result<()> {
     let (cluster, worker) = (cluster(env), "shop-general-1");
     let address = app::publish(&cluster, app::NAME, &json!({})).await?;
-    let nodes = async |condition: &str| {
-        let line = format!(
-            "get pods -l app=web -o jsonpath={{.items[?(@.status.{condition})].spec.nodeName}}"
-        );
-        guest_kubectl(&cluster, &line, "").await
-    };
-    let running = nodes("phase==\"Running\"").await?;
+    let running = replica_nodes(&cluster).await?;
     ensure!(
         running.contains(worker) && running.contains("general-2"),
         "the replicas run on {running}"
     );
     let (host, before) = (cluster.host_of(worker).await?, cluster.vms().await?);
     env.fault(Fault::KillHost(host.clone())).await?;
-    let start = Instant::now();
-    let is_ready = async |name: &str| {
-        anyhow::Ok(
-            cluster
-                .nodes()
-                .await?
-                .get(name)
-                .is_some_and(crate::cluster::is_ready),
-        )
-    };
-    let requests = async {
-        let last_failure = last_failed_request(address, start).await?;
-        let message = "requests failed until the guest itself found the Node NotReady";
-        ensure!(is_ready(worker).await?, message);
-        Ok(last_failure)
-    };
-    let replica = until("the replica runs elsewhere", READY_TIMEOUT, || async {
-        let elsewhere = nodes("phase==\"Running\"").await?;
-        let elsewhere = elsewhere.split(' ').filter(|node| *node != worker);
-        Ok((elsewhere.count() >= 2).then(|| start.elapsed()))
-    });
-    let capacity = until("another worker is Ready", READY_TIMEOUT * 2, || async {
-        Ok(is_ready("shop-general-3").await?.then(|| start.elapsed()))
-    });
-    let times = futures::try_join!(requests, replica, capacity);
+    let times = recovery(&cluster, worker, address, Instant::now()).await;
     env.fault(Fault::ReviveHost(host)).await?;
-    let (requests, replica, capacity) = times?;
+    let [requests, replica, capacity] = times?;
     println!(
         "  last failed request {requests:.0?}, replica {replica:.0?}, capacity {capacity:.0?}"
     );
@@ -98,6 +70,49 @@ async fn worker_host_dies(env: &TestEnv) -> Result<()> {
         after.keys()
     );
     Ok(())
+}
+
+async fn replica_nodes(cluster: &Cluster<'_>) -> Result<String> {
+    let line = "get pods -l app=web --field-selector=status.phase=Running \
+                -o jsonpath={.items[*].spec.nodeName}";
+    guest_kubectl(cluster, line, "").await
+}
+
+/// Returns when the last request failed, the replica ran elsewhere, and two workers were Ready again.
+pub(crate) async fn recovery(
+    cluster: &Cluster<'_>,
+    worker: &str,
+    address: Ipv4Addr,
+    start: Instant,
+) -> Result<[Duration; 3]> {
+    let has_two_workers = async |expected| {
+        let nodes = cluster.nodes().await?;
+        let workers = nodes.iter().filter(|(name, _)| !name.contains("-cp-"));
+        let ready = workers.filter(|(_, node)| is_ready(node)).count();
+        Ok(((ready >= 2) == expected).then(|| start.elapsed()))
+    };
+    let replica = until("the replica runs elsewhere", READY_TIMEOUT, || async {
+        let nodes = replica_nodes(cluster).await?;
+        let elsewhere = nodes.split(' ').filter(|node| *node != worker);
+        Ok((elsewhere.count() >= 2).then(|| start.elapsed()))
+    });
+    let capacity = async {
+        let noticed = until("the Node is NotReady", READY_TIMEOUT, || {
+            has_two_workers(false)
+        })
+        .await?;
+        let back = until("two workers are Ready", READY_TIMEOUT * 2, || {
+            has_two_workers(true)
+        });
+        Ok((noticed, back.await?))
+    };
+    let (requests, replica, (noticed, capacity)) =
+        futures::try_join!(last_failed_request(address, start), replica, capacity)?;
+    ensure!(
+        requests + MARGIN < noticed,
+        "requests failed until the guest itself found the Node NotReady"
+    );
+    Ok([requests, replica, capacity])
 }
 
 async fn last_failed_request(address: Ipv4Addr, start: Instant) -> Result<Duration> {

@@ -1,6 +1,6 @@
 //! Group `safety`: threats to a guest's data and quorum, on one shared guest.
 
-mod failover;
+pub(crate) mod failover;
 mod full_etcd;
 mod orphan;
 mod preemption;
@@ -26,6 +26,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(orphan::orphan_and_take_back),
         scenario!(full_etcd::recover_full_etcd, faults),
         scenario!(failover::endpoint_failover, faults),
+        scenario!(failover::failover_without_the_leader, faults),
         scenario!(full_etcd::raise_quota_of_full_etcd, faults, long),
         scenario!(delete_shared_guest),
         scenario!(slow_server::slow_sole_api_server, faults),

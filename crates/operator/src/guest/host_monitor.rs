@@ -70,7 +70,7 @@ impl HostMonitor {
     }
 
     /// Probes every host, and returns the guests on hosts whose state changed.
-    async fn probe(&self, round: usize) -> Vec<NamespacedName> {
+    pub(crate) async fn probe(&self, round: usize) -> Vec<NamespacedName> {
         let mut hosts = BTreeMap::<String, Vec<(SocketAddr, bool)>>::new();
         for backend in lock(&self.0).backends.values().flatten() {
             hosts

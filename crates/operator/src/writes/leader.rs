@@ -68,6 +68,12 @@ impl Leader {
         }
     }
 
+    /// Returns whether this is a standby whose leader has missed a renewal.
+    pub(crate) fn is_missing(&self) -> bool {
+        matches!(self, Self::Elected(leadership)
+            if matches!(*leadership.borrow(), Leadership::Standby { is_overdue: true, .. }))
+    }
+
     /// Waits for leadership. Returns `false` if the election ends first.
     pub async fn elected(&self) -> bool {
         match self {

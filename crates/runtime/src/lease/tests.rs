@@ -167,6 +167,24 @@ async fn leader_always_has_ten_seconds_left() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn standby_suspects_a_dead_leader_long_before_it_takes_over() {
+    let server = Arc::default();
+    let (a, task) = candidate("a", FakeClient::new(&server, Vec::new()), forever());
+    assert!(until_leading(&a).await);
+    let (b, _task) = candidate("b", FakeClient::new(&server, Vec::new()), forever());
+    seconds(30).await;
+    task.abort();
+    seconds(9).await;
+    assert!(matches!(
+        *b.borrow(),
+        Leadership::Standby {
+            is_overdue: true,
+            ..
+        }
+    ));
+}
+
+#[tokio::test(start_paused = true)]
 async fn standby_takes_over_after_release() {
     let server = Arc::default();
     let (a, task) = candidate("a", FakeClient::new(&server, Vec::new()), seconds(60));
@@ -176,7 +194,8 @@ async fn standby_takes_over_after_release() {
     assert_eq!(
         *b.borrow(),
         Leadership::Standby {
-            leader: Some("a".to_owned())
+            leader: Some("a".to_owned()),
+            is_overdue: false,
         }
     );
     task.await.unwrap().unwrap();

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::Context as _;
 use guestcluster_api::{labels, names};
 use guestcluster_infra::faults::Fault;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -10,7 +9,8 @@ use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 
 use crate::cluster::{Cluster, READY_TIMEOUT};
-use crate::env::{SYSTEM, TestEnv};
+use crate::env::TestEnv;
+use crate::leader;
 use crate::prober::Prober;
 use crate::wait::until;
 
@@ -30,13 +30,26 @@ pub async fn endpoint_failover(env: &TestEnv) -> anyhow::Result<()> {
     wait_for_backends(&cluster, 3).await
 }
 
+/// The operator's leader dies with the host, and its standby does not wait for the Lease.
+pub async fn failover_without_the_leader(env: &TestEnv) -> anyhow::Result<()> {
+    let cluster = super::guest(env).await?;
+    let host = cluster.host_of(&cluster.etcd_leader().await?).await?;
+    leader::place(env, &host, true).await?;
+    let (leader, started) = (leader::find(env).await?, Instant::now());
+    env.fault(Fault::KillHost(host.clone())).await?;
+    let failed_over = wait_for_backends(&cluster, 2).await;
+    println!("  it left the endpoint after {:.1?}", started.elapsed());
+    let holder = leader::find(env).await;
+    env.fault(Fault::ReviveHost(host)).await?;
+    failed_over?;
+    anyhow::ensure!(holder? == leader, "the failover waited for a new leader");
+    cluster.wait_until_healthy(3, 0).await?;
+    wait_for_backends(&cluster, 3).await
+}
+
 /// Returns a machine and its host. Spares the operator's leader, and prefers etcd's.
 async fn pick_machine(cluster: &Cluster<'_>) -> anyhow::Result<(String, String)> {
-    let holder = spec_field(cluster.env, "lease/guestcluster-operator", "holderIdentity").await?;
-    let (pod, _) = holder
-        .split_once('_')
-        .context("the operator has no leader")?;
-    let spared = spec_field(cluster.env, &format!("pod/{pod}"), "nodeName").await?;
+    let (_, spared) = leader::find(cluster.env).await?;
     let mut machines = cluster.control_plane().await?;
     machines.insert(0, cluster.etcd_leader().await?);
     for machine in machines {
@@ -46,11 +59,6 @@ async fn pick_machine(cluster: &Cluster<'_>) -> anyhow::Result<(String, String)>
         }
     }
     anyhow::bail!("all machines run on {spared}")
-}
-
-async fn spec_field(env: &TestEnv, object: &str, field: &str) -> anyhow::Result<String> {
-    let output = format!("-o=jsonpath={{.spec.{field}}}");
-    env.kubectl(&["-n", SYSTEM, "get", object, &output]).await
 }
 
 async fn check_failover(cluster: &Cluster<'_>, machine: &str) -> anyhow::Result<()> {
@@ -76,7 +84,7 @@ async fn check_failover(cluster: &Cluster<'_>, machine: &str) -> anyhow::Result<
     Ok(())
 }
 
-async fn wait_for_backends(cluster: &Cluster<'_>, count: usize) -> anyhow::Result<()> {
+pub(crate) async fn wait_for_backends(cluster: &Cluster<'_>, count: usize) -> anyhow::Result<()> {
     let service = names::endpoint_service(cluster.name);
     let params = ListParams::default().labels(&format!("kubernetes.io/service-name={service}"));
     let api = Api::<EndpointSlice>::namespaced(cluster.env.client(), cluster.namespace);

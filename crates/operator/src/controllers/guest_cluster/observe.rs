@@ -8,7 +8,7 @@ mod diagnostics;
 pub(super) mod infra;
 mod node_images;
 pub(super) mod ownership;
-mod probes;
+pub(super) mod probes;
 
 use guestcluster_planner::model::observed::Observed;
 use guestcluster_runtime::clock::monotonic;

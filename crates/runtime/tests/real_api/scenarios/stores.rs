@@ -200,6 +200,7 @@ pub async fn elects_one_leader(env: &Env) {
     let second = tokio::spawn(second.run(std::future::pending()));
     let follows = Leadership::Standby {
         leader: Some("first".to_owned()),
+        is_overdue: false,
     };
     eventually("the second sees the first", || {
         *second_state.borrow() == follows

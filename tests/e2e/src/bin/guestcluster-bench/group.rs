@@ -18,6 +18,8 @@ pub(crate) enum Group {
     Upgrade,
     /// Time to create one machine and six, and to add two members.
     Growth,
+    /// What returns when, after a host has died.
+    HostLoss,
     /// Remediation and scaling.
     Life,
     /// Changes of a fake guest with this many workers, against their limits.
@@ -44,13 +46,14 @@ pub(crate) enum Group {
 }
 
 impl Group {
-    const ALL: [Self; 23] = [
+    const ALL: [Self; 24] = [
         Self::Autoscaling,
         Self::Baking,
         Self::BackupSave,
         Self::BackupRestore,
         Self::Upgrade,
         Self::Growth,
+        Self::HostLoss,
         Self::Life,
         Self::Pace(3),
         Self::Pace(drains::WORKERS),
@@ -77,6 +80,7 @@ impl Group {
             Self::BackupRestore => "backup/restore".to_owned(),
             Self::Baking => "baking".to_owned(),
             Self::Upgrade => "upgrade".to_owned(),
+            Self::HostLoss => "host-loss".to_owned(),
             Self::Life => "life".to_owned(),
             Self::Pace(workers) => format!("pace/{workers}"),
             Self::FleetCopies => "fleet/copies".to_owned(),
@@ -116,6 +120,7 @@ impl Group {
             | Self::FleetHanging
             | Self::FleetCopies
             | Self::Baking
+            | Self::HostLoss
             | Self::WatchMemory => 4,
             Self::Growth | Self::Upgrade | Self::Life | Self::BridgeUpgrade(_) => 5,
             Self::BackupSave => 0,
@@ -163,13 +168,14 @@ impl Group {
             | Self::BridgeFleet(_)
             | Self::Baking
             | Self::Upgrade
+            | Self::HostLoss
             | Self::WatchMemory => 1,
         }
     }
 
     /// Whether a round leaves its fleet behind, so that the next needs a fresh infrastructure.
     pub(crate) const fn leaves_fleet(self) -> bool {
-        self.uses_fake_vms() || matches!(self, Self::WatchMemory | Self::Upgrade)
+        self.uses_fake_vms() || matches!(self, Self::WatchMemory | Self::Upgrade | Self::HostLoss)
     }
 
     /// The infrastructure's name, of at most 12 characters. Subgroups run sequentially and can reuse it.

@@ -7,7 +7,8 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use clap::Parser;
 use guestcluster_e2e::bench::{
-    Results, autoscaling, backup, baking, fleet, growth, life, pace, restore, services, vip,
+    Results, autoscaling, backup, baking, fleet, growth, host_loss, life, pace, restore, services,
+    vip,
 };
 use guestcluster_e2e::bridge::bench::{self as bridge, Stack, replay::Order};
 use guestcluster_e2e::compat::release;
@@ -196,6 +197,7 @@ async fn measure(arguments: &Arguments, group: Group) -> anyhow::Result<()> {
         Group::Autoscaling => Box::pin(autoscaling::run(&env, &mut results, rounds)).await?,
         Group::Baking => Box::pin(baking::run(&env, &mut results)).await?,
         Group::Upgrade => Box::pin(life::upgrade(&env, &mut results)).await?,
+        Group::HostLoss => Box::pin(host_loss::run(&env, &mut results)).await?,
         Group::Life => life::run(&env, &mut results, rounds).await?,
         Group::LoadBalancer => {
             Box::pin(services::load_balancer(&env, &mut results, rounds)).await?;

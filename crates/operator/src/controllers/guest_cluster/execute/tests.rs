@@ -254,7 +254,7 @@ async fn continues_after_independent_failure(#[case] failing: Action, #[case] do
 }
 
 #[rstest]
-#[case::on_standby(Leadership::Standby { leader: None })]
+#[case::on_standby(Leadership::Standby { leader: None, is_overdue: true })]
 #[case::lease_expiring(Leadership::Leading { until: monotonic() + API_TIMEOUT / 2 })]
 #[tokio::test]
 async fn writes_require_lease(#[case] leadership: Leadership) {

@@ -31,7 +31,7 @@ const BOOTING_TIMEOUT: Duration = Duration::from_secs(1);
 const BOOT_FAILURES_PER_DOUBLING: u32 = 40;
 
 /// Probes the guest if due, and otherwise uses the cached results.
-pub(super) async fn probe(
+pub(in crate::controllers::guest_cluster) async fn probe(
     guests: GuestClients<'_>,
     scope: &Scope<'_>,
     observed: &mut Observed,
