@@ -17,7 +17,8 @@ const SIGNED_KUBELETS: &str = "security.kubeletCertificates=Signed";
 const VOLUMES: &str = "volumes.enabled=true";
 const TOLERATION: &str =
     "controlPlane.apiServer.extraArgs.default-unreachable-toleration-seconds=60";
-const TOLERATION_FLAG: (&str, &str) = ("default-unreachable-toleration-seconds", "60");
+/// The API server's flag that moves a dead Node's Pods early, and its value.
+pub const TOLERATION_FLAG: (&str, &str) = ("default-unreachable-toleration-seconds", "60");
 const ALL: [&str; 9] = [
     METRICS_SERVER,
     BACKUP,

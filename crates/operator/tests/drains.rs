@@ -329,3 +329,28 @@ async fn drain_keeps_the_owners_cordon_and_tells_standalone_pods() {
         [("debug-1", true), ("other-1", false), ("web-1", false)]
     );
 }
+
+#[tokio::test]
+#[ignore = "needs tools"]
+async fn only_a_standalone_pod_gets_the_usual_time_on_an_unreachable_node() {
+    let guest = Guest::start().await;
+    let cases = [
+        ("debug-1", false, 60, 300),
+        ("hasty-1", false, 5, 5),
+        ("web-1", true, 60, 60),
+    ];
+    for (name, has_controller, seconds, _) in cases {
+        let toleration = json!({
+            "key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute",
+            "tolerationSeconds": seconds,
+        });
+        let spec = json!({ "tolerations": [toleration] });
+        guest.add_pod(name, has_controller, spec).await;
+    }
+    guest.api().keep_standalone_pods("worker").await.unwrap();
+    for (name, _, _, expected) in cases {
+        let path = format!("{PODS}/{name}");
+        let pod = guest.send("PATCH", &path, json!({})).await;
+        assert_eq!(pod["spec"]["tolerations"][0]["tolerationSeconds"], expected);
+    }
+}

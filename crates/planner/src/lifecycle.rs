@@ -23,6 +23,7 @@ pub mod promotion;
 pub(crate) mod provision;
 pub mod record;
 pub(crate) mod scale;
+pub(crate) mod standalone_pods;
 pub(crate) mod storage;
 pub(crate) mod turns;
 

@@ -22,6 +22,7 @@ mod node_update;
 mod nodes;
 mod returning_pods;
 mod slim;
+mod standalone_pods;
 mod unready_pods;
 mod upgrade;
 

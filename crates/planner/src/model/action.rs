@@ -351,6 +351,8 @@ pub enum Action {
         /// `None` ends the drain.
         since: Option<Timestamp>,
     },
+    /// Give the Pods without a controller on this guest Node the usual time to outlast its stop.
+    KeepPods(String),
     /// Evict Pods from a guest Node that is being drained.
     Evict {
         /// Name of the Node.

@@ -2,8 +2,9 @@
 
 #![cfg(test)]
 
+use guestcluster_api::labels::Role;
 use guestcluster_api::spec::GuestClusterSpec;
-use guestcluster_planner::model::action::{Action, LoadBalancerAction};
+use guestcluster_planner::model::action::{Action, LoadBalancerAction, Plan};
 use guestcluster_planner::model::observed::{Observed, Probe};
 use guestcluster_simulator::build::cluster;
 use guestcluster_simulator::pairs::settle;
@@ -154,6 +155,24 @@ fn a_machine_that_cannot_restart_releases_its_pods(
     let taint = "node.kubernetes.io/out-of-service=guestcluster-operator:NoExecute";
     node(&mut restarted).full_taints.insert(taint.to_owned());
     assert_eq!(taints(&restarted), Some((0, 1)));
+}
+
+#[rstest]
+#[case::restart(|world: &mut World| world.step(Step::Restart(Role::Worker, true)), 1)]
+#[case::hibernation(|world: &mut World| world.edit(|guest| guest.spec.hibernated = true), 2)]
+fn standalone_pods_are_kept_before_a_planned_stop(
+    #[case] stop: fn(&mut World),
+    #[case] machines: usize,
+) {
+    let mut world = guest(|_| {});
+    stop(&mut world);
+    let is_stop = |action: &Action| ["SetDrain", "SetHibernated"].contains(&action.kind());
+    let stops = |_: &World, plan: &Plan| {
+        let before = plan.actions.iter().take_while(|action| !is_stop(action));
+        let kept = before.filter(|action| action.kind() == "KeepPods").count();
+        plan.actions.iter().any(is_stop) && kept == machines
+    };
+    assert!(world.run_until(20, stops), "{}", world.log());
 }
 
 fn node(observed: &mut Observed) -> &mut guestcluster_planner::model::observed::GuestNode {

@@ -231,6 +231,7 @@ impl World {
             | Action::MoveEndpoint { .. }
             | Action::UpgradeAddons { .. }
             | Action::SetDrain { .. }
+            | Action::KeepPods(_)
             | Action::Evict { .. }
             | Action::DeleteNode { .. }
             | Action::ApplyCni { .. } => return self.act_in_guest(action),

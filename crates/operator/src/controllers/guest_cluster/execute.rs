@@ -1,6 +1,7 @@
 //! Executes the actions of a plan in order.
 
 pub(super) mod credentials;
+mod deputy;
 mod disruption;
 mod guest_writes;
 mod machine_config;
@@ -333,6 +334,7 @@ async fn execute_action(
         | Action::UpdateNode(_)
         | Action::AnnotateNode(_)
         | Action::SetDrain { .. }
+        | Action::KeepPods(_)
         | Action::DeleteNode { .. }
         | Action::WriteConfiguration { .. }
         | Action::MoveEndpoint { .. }

@@ -31,7 +31,7 @@ const ACTIVE_PODS: &str = "status.phase!=Succeeded,status.phase!=Failed";
 /// Above the usual maxPods, because only the first page uses the API server's index by Node.
 const PAGE_SIZE: u32 = 256;
 /// Marks the mirror of a static Pod, which only the kubelet can stop.
-const MIRROR_POD_ANNOTATION: &str = "kubernetes.io/config.mirror";
+pub(super) const MIRROR_POD_ANNOTATION: &str = "kubernetes.io/config.mirror";
 /// A Pod that was created this long after a drain began has evaded the cordon, whatever its spec. The
 /// margin allows for the guest's clock.
 const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(30);
@@ -200,13 +200,13 @@ fn eviction(pod: &GuestPod) -> Value {
     })
 }
 
-fn on_node(name: &str) -> ListParams {
+pub(super) fn on_node(name: &str) -> ListParams {
     let selector = format!("spec.nodeName={name},{ACTIVE_PODS}");
     ListParams::default().fields(&selector).limit(PAGE_SIZE)
 }
 
 /// Returns the kind of the Pod's controller.
-fn controller(pod: &ObjectMeta) -> Option<&str> {
+pub(super) fn controller(pod: &ObjectMeta) -> Option<&str> {
     let mut owners = pod.owner_references.iter().flatten();
     Some(&owners.find(|owner| owner.controller == Some(true))?.kind)
 }

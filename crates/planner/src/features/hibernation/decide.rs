@@ -15,7 +15,7 @@ use crate::facts::Context;
 use crate::facts::machines::MachineView;
 use crate::facts::mode::has_stopped_vm;
 use crate::lifecycle::deletion::volumes;
-use crate::lifecycle::{Flow, PlanBuilder};
+use crate::lifecycle::{Flow, PlanBuilder, standalone_pods};
 use crate::model::action::{Action, Kind, VersionedRef};
 
 pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
@@ -48,6 +48,10 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
 /// Returns whether the machines of this role are off.
 fn stop(context: &Context<'_>, plan: &mut PlanBuilder, role: Role) -> bool {
     let machines = context.machines.values().filter(|m| m.role == role);
+    // Before the first stop, which may be that of the API.
+    for machine in machines.clone().filter(|m| !m.is_stopped()) {
+        standalone_pods::keep(context, plan, machine);
+    }
     let mut running = Vec::new();
     for machine in machines.filter(|m| !m.is_stopped() || m.vmi.is_some()) {
         if !machine.is_stopped() {

@@ -9,7 +9,7 @@ use super::{Wait, load_balancers};
 use crate::facts::local_volumes::{self, Hold};
 use crate::facts::machines::MachineView;
 use crate::facts::{Context, drain_timeout, eviction};
-use crate::lifecycle::PlanBuilder;
+use crate::lifecycle::{PlanBuilder, standalone_pods};
 use crate::model::action::{Action, NodeAnnotation};
 use crate::model::autoscaling;
 use crate::model::disruption::{DisruptionReason, DrainStep, drain_step};
@@ -63,6 +63,9 @@ pub(super) fn step(
             // After the cordon, a wait would use up the Pods' time to stop.
             if has_local_traffic && timeout.is_some() && !reason.is_remediation() {
                 load_balancers::wait_for_warm_up(context, machine)?;
+            }
+            if reason == DisruptionReason::Restart {
+                standalone_pods::keep(context, plan, machine);
             }
             plan.push(set_drain(machine, node, context.now));
             Err(Wait::Acting)

@@ -12,7 +12,7 @@ impl Action {
             MintAuthority MintKubeconfig IssueCsiKubeconfig AnnotateNode RepairAttachment Create
             Apply WriteUserData ScrubUserData IssueToken ExtendToken DeleteToken LabelNode UpdateNode ApplyCni
             WriteConfiguration MoveEndpoint UpgradeAddons RecordDeparture SetServing
-            RuleOutMigration MoveLeader MaintainEtcd Restore SetDrain Evict DeleteNode
+            RuleOutMigration MoveLeader MaintainEtcd Restore SetDrain KeepPods Evict DeleteNode
             RemoveEtcdMember Delete RetainDisk SetHibernated RecordPoolSizes IssueAutoscalerKubeconfig;
             Self::Credentials(action) => action.kind(),
             Self::Security(action) => action.kind(),
@@ -88,6 +88,7 @@ impl Action {
                 Some(_) => format!("Cordoned guest Node {node}"),
                 None => format!("Uncordoned guest Node {node}"),
             },
+            Self::KeepPods(_) => done("Kept"),
             Self::Evict { .. } => done("Requested eviction of"),
             Self::RemoveEtcdMember { .. } | Self::RepairAttachment(_) => done("Removed"),
             Self::RetainDisk { .. } => done("Retained"),
@@ -164,6 +165,7 @@ impl Action {
                 Some(_) => format!("guest Node {node} (cordon)"),
                 None => format!("guest Node {node} (uncordon)"),
             },
+            Self::KeepPods(node) => format!("Pods without a controller on guest Node {node}"),
             Self::Evict { node, pods } => format!("{} Pods on guest Node {node}", pods.len()),
             Self::RemoveEtcdMember { id, machine } => format!("etcd member {id:x} of {machine}"),
             Self::Delete { object, .. }
