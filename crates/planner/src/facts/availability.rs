@@ -183,9 +183,7 @@ impl<'c, 'a> Budget<'c, 'a> {
             let is_needed = if other.pool == machine.pool {
                 is_short
             } else {
-                // The removal of a worker that is down may yet be cancelled.
-                let may_return = other.joined_before() && !other.is_up() && !other.is_leaving();
-                (is_last && other.role == machine.role) || is_restarting(other) || may_return
+                (is_last && other.role == machine.role) || is_restarting(other)
             };
             shares_pods(context, machine, other)
                 && is_needed
@@ -250,7 +248,9 @@ pub(crate) fn shares_pods(
 }
 
 fn is_restarting(machine: &MachineView<'_>) -> bool {
-    (machine.joined_before() || machine.has_joined()) && machine.removal_reason().is_none()
+    // The removal of a worker that is down may yet be cancelled.
+    let may_return = machine.joined_before() && !machine.is_up() && !machine.is_leaving();
+    may_return || (machine.has_ever_joined() && machine.removal_reason().is_none())
 }
 
 /// Returns whether an unusable worker, or its replacement, may soon be usable. One that has long been

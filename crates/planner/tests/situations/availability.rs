@@ -344,3 +344,22 @@ fn blocked_drain_holds_up_no_other_pool(#[case] seconds: i64, #[case] drains: us
     }
     assert_eq!(removals(&world, &observed).len(), drains);
 }
+
+#[test]
+fn requested_restart_waits_for_a_down_worker_whose_removal_can_be_cancelled() {
+    let mut world = guest(&[1, 2]);
+    world.hang("prod-other-2");
+    until(&mut world, |world| world.usable_workers() == 2);
+    world.edit(|guest| guest.spec.workers[1].replicas = 1);
+    let is_surplus = |world: &World| recorded(&world.status()).any(|m| m.leaving.is_some());
+    for _ in 0..5 {
+        if !is_surplus(&world) {
+            world.reconcile(ReconcileFault::None);
+        }
+    }
+    assert!(is_surplus(&world), "{}", world.log());
+    world.edit(|guest| guest.spec.workers[1].replicas = 2);
+    world.step(Step::Restart(guestcluster_api::labels::Role::Worker, true));
+    world.reconcile(ReconcileFault::None);
+    assert!(draining(&world.observe()).iter().all(|name| !name.contains("general")), "{}", world.log());
+}
