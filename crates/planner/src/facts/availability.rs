@@ -120,7 +120,9 @@ impl<'c, 'a> Budget<'c, 'a> {
             |m: &&MachineView<'_>| m.pool == pool.name && !self.context.is_outdated(m);
         machine.phase() == Phase::Creating
             || self.usable_without(&pool.name, machine) >= floor
-            || (machine.phase() != Phase::Ready && self.up.iter().any(is_replacement))
+            || (machine.phase() != Phase::Ready
+                && !machine.may_run_pods()
+                && self.up.iter().any(is_replacement))
     }
 
     /// Returns whether the worker's own pool can spare it for a restart.
@@ -132,17 +134,18 @@ impl<'c, 'a> Budget<'c, 'a> {
             .pool(pool)
             .filter(|_| !self.hands_over(pool));
         let size = desired.map_or_else(|| count(context.members(pool).len()), |pool| pool.replicas);
-        !machine.is_usable()
+        !machine.may_run_pods()
             || self.usable_without(pool, machine) >= size.saturating_sub(max_drains(context, pool))
     }
 
     /// Returns why a requested restart cannot begin. Unlike a host, it can wait for any time.
     pub(crate) fn requested_restart_blocker(&self, machine: &MachineView<'_>) -> Option<String> {
-        if !machine.is_usable() {
+        if !machine.may_run_pods() {
             return None;
         }
         let is_disrupted = |m: &&MachineView<'_>| {
-            shares_pods(self.context, machine, m)
+            m.name != machine.name
+                && shares_pods(self.context, machine, m)
                 && if is_restarting(m) {
                     is_expected(self.context, m)
                 } else {
@@ -164,7 +167,7 @@ impl<'c, 'a> Budget<'c, 'a> {
     pub(crate) fn restart_blocker(&self, machine: &MachineView<'_>) -> Option<String> {
         let context = self.context;
         let deadline = after(recorded_hold(machine).unwrap_or(context.now), MAX_WAIT);
-        if !machine.is_usable() || context.now >= deadline {
+        if !machine.may_run_pods() || context.now >= deadline {
             return None;
         }
         let is_short = !self.allows_restart(machine);
@@ -185,7 +188,8 @@ impl<'c, 'a> Budget<'c, 'a> {
             } else {
                 (is_last && other.role == machine.role) || is_restarting(other)
             };
-            shares_pods(context, machine, other)
+            other.name != machine.name
+                && shares_pods(context, machine, other)
                 && is_needed
                 && is_expected(context, other)
                 && (expects_room || other.lack_of_room().is_none())

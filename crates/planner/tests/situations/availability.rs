@@ -125,6 +125,26 @@ fn restarted_worker_is_ready_once_its_new_kubelet_has_reported() {
     assert!(world.run_until(3, |world, _| world.status().workers[0].ready == 1));
 }
 
+#[test]
+fn worker_whose_report_is_not_seen_yet_waits_for_the_budget() {
+    let mut world = guest(&[2]);
+    world.advance(5);
+    for name in ["prod-general-1", "prod-general-2"] {
+        world.power_cycle(name);
+    }
+    until(&mut world, |world| {
+        let observed = world.observe();
+        let running = observed.vmis.values().filter(|vmi| vmi.phase == "Running");
+        running.count() == observed.vms.len()
+    });
+    assert_eq!(world.status().workers[0].ready, 0);
+    let host = world.observe().vmis["prod-general-1"].host.clone().unwrap();
+    world.start_maintenance(&host, CapacityPolicy::Ignore);
+    let actions = world.dry_run().0.actions;
+    let drains = |action: &Action| action.id().starts_with("SetDrain guest Node prod-general");
+    assert!(!actions.iter().any(drains), "{actions:?}");
+}
+
 /// The first worker has moved, and never becomes ready again.
 fn held_host() -> World {
     let mut world = guest(&[2]);
@@ -361,5 +381,11 @@ fn requested_restart_waits_for_a_down_worker_whose_removal_can_be_cancelled() {
     world.edit(|guest| guest.spec.workers[1].replicas = 2);
     world.step(Step::Restart(guestcluster_api::labels::Role::Worker, true));
     world.reconcile(ReconcileFault::None);
-    assert!(draining(&world.observe()).iter().all(|name| !name.contains("general")), "{}", world.log());
+    assert!(
+        draining(&world.observe())
+            .iter()
+            .all(|name| !name.contains("general")),
+        "{}",
+        world.log()
+    );
 }

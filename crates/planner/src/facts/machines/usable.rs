@@ -51,4 +51,10 @@ impl MachineView<'_> {
     pub(crate) fn is_usable(&self) -> bool {
         !self.is_drained() && self.is_up()
     }
+
+    /// Returns whether stopping it may stop Pods. A kubelet starts them before its report is seen.
+    pub(crate) fn may_run_pods(&self) -> bool {
+        let runs = self.live_vmi().is_some_and(|vmi| vmi.phase == "Running") && !self.host_is_dead;
+        self.is_usable() || (runs && self.awaits_kubelet() && !self.is_drained())
+    }
 }
