@@ -65,7 +65,8 @@ pub(super) fn resolve(
     let waited = revision.map_or(&[][..], |own| &own.waiting);
     let (joined, grown, waiting) = if halves::must_wait(&candidate, &stored, waited) {
         let joined = halves::join(&candidate, &stored);
-        let grown = halves::grown(joined.clone(), &candidate);
+        let mut grown = halves::grown(joined.clone(), &candidate);
+        halves::keep_removed_pools(&mut grown, &candidate, status);
         let waiting = halves::differences(&grown, &candidate);
         (joined, grown, waiting)
     } else {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use guestcluster_api::spec::{
     ControlPlane, Endpoint, GuestClusterSpec, MaxPerHostPolicy, WorkerPool,
 };
+use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_api::updates::Effect;
 use serde_json::{Value, json};
 
@@ -77,6 +78,25 @@ pub fn grown(mut running: GuestClusterSpec, newest: &GuestClusterSpec) -> GuestC
         }
     }
     running
+}
+
+/// A pool whose removal waits keeps the size that it has grown to, which no spec states any more.
+pub(super) fn keep_removed_pools(
+    running: &mut GuestClusterSpec,
+    newest: &GuestClusterSpec,
+    status: &GuestClusterStatus,
+) {
+    for own in &mut running.workers {
+        let last = status.workers.iter().find(|last| last.name == own.name);
+        let size = last.and_then(|last| i32::try_from(last.desired_replicas?).ok());
+        if let Some(size) = size.filter(|_| pool(newest, &own.name).is_none()) {
+            let limit = own
+                .autoscaling
+                .as_mut()
+                .map_or(&mut own.replicas, |range| &mut range.max_replicas);
+            *limit = size.max(*limit);
+        }
+    }
 }
 
 /// Returns the values of the fields with these effects, by paths such as `workers[general].machine`.

@@ -89,6 +89,17 @@ fn growth_applies_at_once_and_is_not_stored() {
 }
 
 #[test]
+fn grown_pool_keeps_its_workers_while_its_rename_waits() {
+    let mut world = frozen();
+    edit(&mut world, |spec| spec.workers[0].machine.cpu = 2);
+    edit(&mut world, |spec| spec.workers[0].replicas = 3);
+    edit(&mut world, |spec| {
+        "renamed".clone_into(&mut spec.workers[0].name)
+    });
+    assert_eq!(world.usable_workers(), 3, "{}", world.log());
+}
+
+#[test]
 fn pool_grows_although_the_window_closed_right_after_a_promotion() {
     let mut world = frozen();
     edit(&mut world, |spec| "v1.36.4".clone_into(&mut spec.version));
