@@ -389,3 +389,28 @@ fn requested_restart_waits_for_a_down_worker_whose_removal_can_be_cancelled() {
         world.log()
     );
 }
+
+#[test]
+fn lowering_the_surge_does_not_make_an_outdated_worker_surplus() {
+    let mut world = guest(&[1]);
+    world.edit(|guest| guest.spec.workers[0].machine.cpu += 1);
+    world.step(Step::ReplaceWorkers(1, 1));
+    let leaving = |world: &World| recorded(&world.status()).find_map(|m| m.leaving.clone());
+    let is_surged = |world: &World| recorded(&world.status()).any(|m| m.name == "prod-general-2");
+    for _ in 0..10 {
+        if leaving(&world).is_none() || !is_surged(&world) {
+            world.reconcile(ReconcileFault::None);
+        }
+    }
+    assert!(is_surged(&world), "{}", world.log());
+    world.edit(|guest| guest.spec.workers[0].rollout.max_surge = 0);
+    for _ in 0..3 {
+        world.reconcile(ReconcileFault::None);
+        assert_eq!(
+            leaving(&world).as_deref(),
+            Some("Outdated"),
+            "{}",
+            world.log()
+        );
+    }
+}

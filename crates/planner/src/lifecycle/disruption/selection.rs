@@ -175,8 +175,14 @@ fn next_in_pool<'c, 'a>(
             crowding,
         )
     })?;
+    // Only machines that have not joined make it surplus, so the rollout's budget still applies.
+    let is_replaced = pool.role == Role::Worker
+        && unjoined >= excess
+        && outdated(machine)
+        && machine.removal_reason() == Some(DisruptionReason::Outdated);
     let reason = match reason {
         DisruptionReason::Outdated if is_displaced(context, machine) => DisruptionReason::Displaced,
+        DisruptionReason::Surplus if is_replaced => DisruptionReason::Outdated,
         reason => reason,
     };
     Some(Disruption { machine, reason })
