@@ -380,3 +380,22 @@ proptest! {
         ends_ready(world)?;
     }
 }
+
+#[test]
+fn guest_that_is_deleted_before_it_starts_gets_no_kubeconfig() {
+    let steps = [
+        Step::Reconcile(ReconcileFault::None),
+        Step::Rename(1),
+        Step::Reconcile(ReconcileFault::Rejected(1)),
+        Step::Advance(1),
+        Step::Reconcile(ReconcileFault::None),
+    ];
+    let mut world = after(&steps, World::new(0, sized((1, 2)).protected().build()));
+    world.delete_cluster();
+    world.run_until(20, |_, _| false);
+    let names = world.object_names();
+    assert!(
+        names.iter().all(|name| !name.contains("kubeconfig")),
+        "{names:?}"
+    );
+}

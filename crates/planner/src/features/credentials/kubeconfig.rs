@@ -27,6 +27,10 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         return Flow::Next;
     };
     let existing = observed.secrets.get(&name);
+    // A guest that is deleted before it has started will have no API to reach.
+    if existing.is_none() && desired.identity.deleting && !context.initialised {
+        return Flow::Next;
+    }
     let has_drifted = drift::repairs(context)
         .any(|object| matches!(object, Managed::Kubeconfig | Managed::KubeconfigRole));
     let group = revocation::group_to_issue(context, existing);
