@@ -145,7 +145,7 @@ impl GuestApi<'_> {
         let api = Api::<Pod>::namespaced(client.clone(), namespace);
         let params = LogParams {
             container: Some(container.clone()),
-            tail_lines: Some(1),
+            tail_lines: Some(5),
             ..LogParams::default()
         };
         // A container that never ran has no log.
@@ -154,11 +154,26 @@ impl GuestApi<'_> {
             .with_timeout(format!("read the log of {pod}"), api.logs(&pod, &params))
             .await;
         let log = log
-            .map(|line| format!(": {}", quote(line.trim())))
+            .map(|tail| format!(": {}", quote(telling_line(&tail))))
             .unwrap_or_default();
         let cause = format!("Guest Pod {namespace}/{pod} {cause}");
         Ok(Some(Failure::new(&cause, &log)))
     }
+}
+
+/// The last line may be another, because the runtime interleaves stdout and stderr in any order.
+fn telling_line(tail: &str) -> &str {
+    let lines = || tail.lines().map(str::trim).filter(|line| !line.is_empty());
+    let is_error = |line: &&str| {
+        let line = line.to_lowercase();
+        ["error", "fail", "fatal", "panic"]
+            .iter()
+            .any(|word| line.contains(word))
+    };
+    lines()
+        .rfind(is_error)
+        .or_else(|| lines().next_back())
+        .unwrap_or_default()
 }
 
 /// Returns why a container is not running, unless it is only starting or has completed.
@@ -231,6 +246,13 @@ mod tests {
         let failure = api.component_failure(&guest, true).await.unwrap().unwrap();
         assert!(failure.message.starts_with(expected), "{failure:?}");
         assert_eq!(api.component_failure(&guest, false).await.unwrap(), None);
+    }
+
+    #[rstest]
+    #[case("Error during parsing\nmaxprocs: Leaving\n", "Error during parsing")]
+    #[case("starting\nno br_netfilter\n\n", "no br_netfilter")]
+    fn prefers_the_last_error_to_the_last_line(#[case] tail: &str, #[case] expected: &str) {
+        assert_eq!(telling_line(tail), expected);
     }
 
     #[rstest]
