@@ -175,17 +175,27 @@ fn next_in_pool<'c, 'a>(
             crowding,
         )
     })?;
-    // Only machines that have not joined make it surplus, so the rollout's budget still applies.
-    let is_replaced = pool.role == Role::Worker
-        && unjoined >= excess
-        && outdated(machine)
+    let reason = refine(context, machine, reason, unjoined >= excess);
+    Some(Disruption { machine, reason })
+}
+
+/// Returns the reason that applies to the chosen machine. If only machines that have not joined
+/// exceed the pool's size, an outdated worker stays under the rollout's budget.
+fn refine(
+    context: &Context<'_>,
+    machine: &MachineView<'_>,
+    reason: DisruptionReason,
+    is_excess_unjoined: bool,
+) -> DisruptionReason {
+    let is_replaced = machine.role == Role::Worker
+        && is_excess_unjoined
+        && context.is_outdated(machine)
         && machine.removal_reason() == Some(DisruptionReason::Outdated);
-    let reason = match reason {
+    match reason {
         DisruptionReason::Outdated if is_displaced(context, machine) => DisruptionReason::Displaced,
         DisruptionReason::Surplus if is_replaced => DisruptionReason::Outdated,
         reason => reason,
-    };
-    Some(Disruption { machine, reason })
+    }
 }
 
 /// Returns the new machine of a replacement that was cancelled, was cut short by a freeze, or whose

@@ -94,7 +94,7 @@ fn grown_pool_keeps_its_workers_while_its_rename_waits() {
     edit(&mut world, |spec| spec.workers[0].machine.cpu = 2);
     edit(&mut world, |spec| spec.workers[0].replicas = 3);
     edit(&mut world, |spec| {
-        "renamed".clone_into(&mut spec.workers[0].name)
+        "renamed".clone_into(&mut spec.workers[0].name);
     });
     assert_eq!(world.usable_workers(), 3, "{}", world.log());
 }
