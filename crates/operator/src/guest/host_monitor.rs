@@ -89,6 +89,10 @@ impl HostMonitor {
                 .await;
         let mut state = lock(&self.0);
         let changed = &state.unreachable ^ &unreachable;
+        for host in &changed {
+            let reachable = !unreachable.contains(host);
+            tracing::info!(host, reachable, "reachability of a host changed");
+        }
         state.unreachable = unreachable;
         let guests = state.backends.iter();
         let affected =

@@ -117,8 +117,9 @@ pub(super) async fn observe(
     {
         let guest = &guests.api(&target);
         let reads = watch.leases.iter_mut().map(|(name, own)| async move {
-            if let Ok(Ok(Some(renewed))) = timeout(INTERVAL, guest.node_renewal(name)).await {
-                own.record(renewed, monotonic(), now());
+            match timeout(INTERVAL, guest.node_renewal(name)).await {
+                Ok(Ok(Some(renewed))) => own.record(renewed, monotonic(), now()),
+                other => tracing::info!(node = name, result = ?other, "cannot read a Node's Lease"),
             }
         });
         guests.states.await_guest(scope.key, join_all(reads)).await;
