@@ -33,7 +33,7 @@ pub(crate) fn signals(
     signals.has_control_plane = machines.values().any(|m| m.role == Role::ControlPlane);
     signals.power = match signals.power {
         _ if has_stopped_vm(observed) => Power::Off,
-        Power::Off | Power::Starting if machines.values().any(|m| m.is_starting(desired)) => {
+        Power::Off | Power::Starting if machines.values().any(MachineView::is_starting) => {
             Power::Starting
         }
         _ => Power::On,

@@ -42,6 +42,20 @@ fn resume_does_not_wait_for_the_deleted_vm_of_a_removed_pool() {
 }
 
 #[test]
+fn resume_does_not_hold_the_edit_that_a_deleted_vm_needs() {
+    let mut world = settled(prod().build());
+    let classes = &mut world.infra_mut().storage_classes;
+    classes.insert("missing".to_owned());
+    world.step(Step::BreakStorageClass(true));
+    assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
+    hibernate(&mut world);
+    world.infra_mut().storage_classes.remove("missing");
+    world.delete_vm("prod-general-1");
+    world.step(Step::BreakStorageClass(false));
+    resume(&mut world);
+}
+
+#[test]
 fn keeps_every_object_but_the_vmis() {
     let mut world = settled(prod().build());
     let objects = world.object_names();

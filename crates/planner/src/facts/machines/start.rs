@@ -62,11 +62,10 @@ impl MachineView<'_> {
         observed.infra.hosts.iter().any(is_possible)
     }
 
-    /// Returns whether a resume still waits for the machine. Nothing recreates the deleted VM of a
-    /// removed pool.
-    pub(crate) fn is_starting(&self, desired: &Desired) -> bool {
-        matches!(self.phase(), Phase::Joined | Phase::Unhealthy)
-            && (self.vm.is_some() || desired.pool(&self.pool).is_some())
+    /// Returns whether a resume still waits for the machine. A deleted VM may need an edit to return,
+    /// and edits wait for the resume.
+    pub(crate) fn is_starting(&self) -> bool {
+        matches!(self.phase(), Phase::Joined | Phase::Unhealthy) && self.vm.is_some()
     }
 
     pub(crate) fn is_crash_looping(&self) -> bool {

@@ -101,10 +101,7 @@ fn hibernated(facts: &Facts<'_>, previous: &[Condition], is_ready: bool) -> Verd
         c.type_ == ConditionType::Hibernated.as_str()
             && unfinished.iter().any(|r| c.reason == r.as_str())
     });
-    let starting = || {
-        let machines = facts.machines.values();
-        machines.filter(|m| m.is_starting(facts.desired))
-    };
+    let starting = || facts.machines.values().filter(|m| m.is_starting());
     if !is_stopped && (!was_stopped || is_ready || starting().next().is_none()) {
         return no(Reason::NotHibernated, "The guest is not hibernated");
     }
