@@ -19,6 +19,8 @@ use crate::prober::Prober;
 /// The namespace already exists, and no machine fails.
 const EXCLUDED_KINDS: [&str; 2] = ["Namespace", "MachineHealthCheck"];
 
+/// Until the API server has refreshed it, admission refuses an owner of a new CRD.
+const DISCOVERY_REFRESH: Duration = Duration::from_secs(30);
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(1800);
 
 struct Timings {
@@ -38,6 +40,7 @@ pub async fn run(
     upgrades: bool,
 ) -> anyhow::Result<()> {
     stack.start(env).await?;
+    tokio::time::sleep(DISCOVERY_REFRESH).await;
     let (mut first, mut available, mut writes) = (Vec::new(), Vec::new(), Vec::new());
     let mut upgraded = Vec::new();
     for round in 0..rounds {
