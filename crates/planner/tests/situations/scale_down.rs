@@ -2,13 +2,13 @@
 
 use guestcluster_planner::facts::machines::recorded;
 use guestcluster_planner::fleet::preview::{Change, preview};
-use guestcluster_planner::model::action::Plan;
+use guestcluster_planner::model::action::{Action, Plan};
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_simulator::build::cluster;
-use guestcluster_simulator::world::World;
+use guestcluster_simulator::world::{ReconcileFault, Step, World};
 use rstest::rstest;
 
-use super::{prod, settled, until};
+use super::{MAX_TICKS, prod, settled, until, until_planned};
 
 fn removed(plan: Plan) -> Vec<String> {
     plan.removals.unwrap_or_default().into_keys().collect()
@@ -105,4 +105,20 @@ fn scaling_back_removes_the_new_machine_as_previewed(
     // Well within the backoff of eight minutes.
     assert!(world.run_until_settled(100), "{}", world.log());
     assert_eq!(world.running(), before);
+}
+
+#[test]
+fn last_disk_of_a_removed_machine_starts_no_new_one_after_status_is_lost() {
+    let mut world = settled(prod().build());
+    world.step(Step::Scale(1));
+    let is_disk = |action: &Action| action.id().starts_with("Delete DataVolume prod-cp-");
+    until_planned(&mut world, is_disk);
+    world.reconcile(ReconcileFault::None);
+    world.step(Step::LoseStatus);
+    world.step(Step::Scale(3));
+    for _ in 0..5 {
+        world.reconcile(ReconcileFault::None);
+    }
+    assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
+    assert_eq!(world.violations(), [""; 0]);
 }

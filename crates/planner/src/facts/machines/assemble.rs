@@ -30,13 +30,18 @@ pub fn machines<'a>(
     previous: &'a GuestClusterStatus,
     now: Timestamp,
 ) -> BTreeMap<String, MachineView<'a>> {
+    // Disks are the last to go. If status was lost meanwhile, they would pass for a new machine's.
+    let is_remnant = |meta: &Meta| {
+        meta.deleting && recorded(previous).all(|own| Some(&own.name) != meta.machine.as_ref())
+    };
+    let disks = observed.disks.values().map(|disk| &disk.meta);
     let metas = observed
         .vms
         .values()
         .map(|vm| &vm.meta)
         .chain(observed.services.values().map(|service| &service.meta))
         .chain(observed.secrets.values().map(|secret| &secret.meta))
-        .chain(observed.disks.values().map(|disk| &disk.meta));
+        .chain(disks.filter(|meta| !is_remnant(meta)));
     let assembler = Assembler {
         desired,
         observed,
