@@ -47,9 +47,11 @@ pub(crate) fn is_unconfirmed(context: &Context<'_>) -> bool {
     is_restore_undone(context.previous) && !context.machines.keys().any(is_read)
 }
 
+/// A new request hides how the restore before it ended.
 fn is_restore_undone(status: &GuestClusterStatus) -> bool {
+    use RestorePhase::{Cancelled, Failed, Verifying};
     let phase = status.restore.as_ref().map(|restore| restore.phase);
-    matches!(phase, Some(RestorePhase::Cancelled | RestorePhase::Failed))
+    matches!(phase, Some(Cancelled | Failed | Verifying))
 }
 
 /// A restore changes the host at once. The machines that come back if it is cancelled do not know it.
