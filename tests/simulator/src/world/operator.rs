@@ -134,7 +134,12 @@ impl World {
         debug_assert!(is_finished, "simulated writes never wait");
         let crashed = matches!(fault, ReconcileFault::Crash(_) | ReconcileFault::StatusLost);
         let is_same = |live: &GuestCluster| live.metadata.uid == cluster.metadata.uid;
-        if !crashed && self.cluster.as_ref().is_some_and(is_same) {
+        // An action that records something has written this status before the crash.
+        let is_written = |live: &GuestCluster| {
+            !crashed || (live.status.as_ref() == Some(&status) && status != previous)
+        };
+        let live = self.cluster.as_ref();
+        if live.is_some_and(|live| is_same(live) && is_written(live)) {
             self.write_status(status);
             if !observed.vms.is_empty() {
                 self.note_reconciled(&cluster, errors.is_none());
