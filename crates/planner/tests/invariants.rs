@@ -3,23 +3,17 @@
 //! The simulator checks safety invariants at every action, and these tests check the final state. A
 //! failure prints the seed, the shrunk steps and the simulator's log.
 
-use std::collections::BTreeSet;
-
 use guestcluster_api::labels;
-use guestcluster_api::labels::Role;
-use guestcluster_api::restore::RestorePhase;
-use guestcluster_api::spec::{RotationStep, Topology};
+use guestcluster_api::spec::Topology;
 use guestcluster_planner::model::observed::Progress;
 use guestcluster_simulator::build::{ClusterBuilder, cluster};
-use guestcluster_simulator::pairs;
-use guestcluster_simulator::world::{Fault, ReconcileFault, RestoreKind, Step, World};
+use guestcluster_simulator::world::{ReconcileFault, Step, World};
 use proptest::prelude::*;
 use proptest::sample::select;
-use proptest::strategy::ValueTree;
-use proptest::test_runner::{RngSeed, TestRunner};
+use proptest::test_runner::RngSeed;
 
 /// In two-second ticks: longer than all kubeadm timeouts plus the token TTL.
-const MAX_TICKS: u32 = 2400;
+pub(crate) const MAX_TICKS: u32 = 2400;
 
 fn fault() -> impl Strategy<Value = ReconcileFault> {
     prop_oneof![
@@ -33,7 +27,7 @@ fn fault() -> impl Strategy<Value = ReconcileFault> {
     ]
 }
 
-fn step() -> impl Strategy<Value = Step> {
+pub(crate) fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         20 => fault().prop_map(Step::Reconcile),
         14 => (1..4_u8).prop_map(Step::Advance),
@@ -63,96 +57,6 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The steps that change a guest's mode, or the spec that is in force.
-fn operation() -> impl Strategy<Value = Step> {
-    let rotations = vec![
-        None,
-        Some(RotationStep::Trust),
-        Some(RotationStep::Sign),
-        Some(RotationStep::Drop),
-    ];
-    let restores = vec![
-        RestoreKind::Plain,
-        RestoreKind::Volumes,
-        RestoreKind::Shrinking,
-    ];
-    let faults = vec![
-        Fault::BackupUnreadable,
-        Fault::MountsFail,
-        Fault::VmiQuota,
-        Fault::ZoneFull,
-    ];
-    let simple = vec![
-        Step::Revoke,
-        Step::BindGroup(true),
-        Step::BindGroup(false),
-        Step::Backup,
-        Step::CancelRestore,
-        Step::Orphan,
-        Step::LoseStatus,
-        Step::DeleteSnapshotService,
-        Step::RemoveImage,
-        Step::VerifyKubelets,
-        Step::AddClass,
-    ];
-    let role = || select(vec![Role::ControlPlane, Role::Worker]);
-    let on = || prop::bool::weighted(0.4);
-    prop_oneof![
-        6 => select(simple),
-        8 => (select(SWITCHES.to_vec()), on()).prop_map(|(step, is_on)| step(is_on)),
-        3 => (select(guestcluster_simulator::world::Feature::ALL), on()).prop_map(|(feature, is_on)| Step::Switch(feature, is_on)),
-        1 => (role(), any::<bool>()).prop_map(|(role, is_on)| Step::Replace(role, is_on)),
-        1 => (role(), any::<bool>()).prop_map(|(role, is_on)| Step::Restart(role, is_on)),
-        1 => select(rotations).prop_map(Step::Rotate),
-        3 => select(restores).prop_map(Step::Restore),
-        1 => (select(faults), on()).prop_map(|(fault, is_on)| Step::Inject(fault, is_on)),
-        1 => (0..4_u32).prop_map(Step::Autoscale),
-    ]
-}
-
-/// Each of these is undone by `false`.
-const SWITCHES: [fn(bool) -> Step; 9] = [
-    Step::Pause,
-    Step::Hibernate,
-    Step::CloseWindow,
-    Step::LimitQuota,
-    Step::BreakStorageClass,
-    Step::BreakBootstrap,
-    Step::BreakSpec,
-    |is_off| Step::Autoscaling(!is_off),
-    |is_old| Step::ReplaceCa(!is_old),
-];
-
-/// Ends every mode, as a user would.
-fn undo_operations(world: &mut World) {
-    world.heal_hosts();
-    for step in SWITCHES {
-        world.step(step(false));
-    }
-    world.clear_faults();
-    for _ in 0..2 {
-        world.step(Step::CancelRestore);
-        world.run_until(MAX_TICKS, |world, _| {
-            !world.is_changing_owner()
-                && world
-                    .requested_restore()
-                    .is_none_or(RestorePhase::is_finished)
-        });
-    }
-}
-
-#[test]
-fn histories_generate_every_step() {
-    let (steps, mut runner) = (
-        prop_oneof![step(), operation()],
-        TestRunner::deterministic(),
-    );
-    let names: BTreeSet<_> = (0..5000)
-        .map(|_| steps.new_tree(&mut runner).unwrap().current().name())
-        .collect();
-    assert_eq!(names, Step::NAMES.iter().copied().collect());
-}
-
 fn history() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step(), 0..150)
 }
@@ -167,7 +71,7 @@ fn sized((control_plane, workers): (i32, i32)) -> ClusterBuilder {
         .workers("general", workers)
 }
 
-fn after(steps: &[Step], mut world: World) -> World {
+pub(crate) fn after(steps: &[Step], mut world: World) -> World {
     for step in steps {
         world.step(*step);
     }
@@ -212,7 +116,7 @@ fn settles(world: &mut World, max_ticks: u32) -> bool {
 }
 
 /// Clears all faults and checks that the guest becomes ready and idle without violations.
-fn ends_ready(mut world: World) -> Result<(), TestCaseError> {
+pub(crate) fn ends_ready(mut world: World) -> Result<(), TestCaseError> {
     check_invariants(&world)?;
     world.heal();
     let settled = settles(&mut world, MAX_TICKS);
@@ -281,19 +185,6 @@ proptest! {
         let topology = if seed.is_multiple_of(2) { Topology::Dedicated } else { Topology::Converged };
         let guest = sized(size).with(|spec| spec.topology = topology);
         ends_ready(after(&steps, World::new(seed, guest.build())))?;
-    }
-
-    #[test]
-    fn converges_after_any_operations(
-        seed: u64,
-        (members, _) in size(),
-        steps in prop::collection::vec(prop_oneof![8 => step(), 1 => operation()], 0..250),
-    ) {
-        let mut world = after(&steps, pairs::guest(members, true).seeded(seed));
-        undo_operations(&mut world);
-        // A hibernated guest resumes before its VMs are started by hand.
-        world.run_until(30, |_, _| false);
-        ends_ready(world)?;
     }
 
     #[test]

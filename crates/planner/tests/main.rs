@@ -1,6 +1,7 @@
 //! The planner's integration tests, in one executable so that they are linked once and run side by side.
 
 mod adopted;
+mod combined_operations;
 mod compat;
 mod desired;
 mod edit_histories;

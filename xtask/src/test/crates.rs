@@ -79,13 +79,14 @@ pub fn run_slow(project: &Project, names: &[String], log: &File) -> Result<Tally
     process::follow_tests(tests.arg("--ignored").env(SEED, fresh_seed()), Some(log))
 }
 
-/// Runs the planner's random histories for about ten minutes on two cores.
+/// Runs the planner's random histories for about twenty minutes on two cores.
 pub fn run_histories(project: &Project, log: &File) -> Result<Tally> {
     let mut tests = project.cargo();
     tests.args(TEST).args([
         "--test",
         "planner",
         "--",
+        "combined_operations::",
         "invariants::",
         "edit_histories::",
     ]);
