@@ -74,7 +74,7 @@ impl Executor for Run<'_> {
         if takes_effect {
             world.check_action(self.desired, self.observed, action);
             world.check_availability(self.desired, self.status, action);
-            world.check_cause(self.status, action);
+            world.check_cause(self.observed, self.status, action);
             let before = world.has_quorum();
             result = world.act(action, self.status);
             world.check_quorum(before, action);

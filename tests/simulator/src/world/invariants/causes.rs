@@ -12,6 +12,7 @@ use guestcluster_api::spec::GuestClusterSpec;
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_planner::facts::machines::recorded;
 use guestcluster_planner::model::action::{Action, Kind};
+use guestcluster_planner::model::observed::Observed;
 use guestcluster_planner::model::resolved::ResolvedGuest;
 use serde_json::json;
 
@@ -66,7 +67,12 @@ impl World {
     }
 
     /// Checks the step of a removal that cannot be undone. `status` is that of its plan.
-    pub(in crate::world) fn check_cause(&mut self, status: &GuestClusterStatus, action: &Action) {
+    pub(in crate::world) fn check_cause(
+        &mut self,
+        observed: &Observed,
+        status: &GuestClusterStatus,
+        action: &Action,
+    ) {
         if self.restore_phase() == Some(RestorePhase::Verifying)
             && let Some(cluster) = self.in_force()
         {
@@ -94,7 +100,7 @@ impl World {
         } else {
             machine.and_then(|m| m.leaving.as_deref()).unwrap_or("None")
         };
-        if self.is_true_reason(name, reason) == Some(false) {
+        if self.is_true_reason(observed, name, reason) == Some(false) {
             let error = format!("{name} was removed without a cause (reason: {reason})");
             self.record(&error);
             self.invariants.causes.needless.get_or_insert(error);
@@ -102,14 +108,14 @@ impl World {
     }
 
     /// Returns `None` for a machine that has not joined, or whose VM is already gone.
-    fn is_true_reason(&self, name: &str, reason: &str) -> Option<bool> {
+    fn is_true_reason(&self, observed: &Observed, name: &str, reason: &str) -> Option<bool> {
         self.machines.get(name).filter(|m| m.stage == Stage::Done)?;
         let vm = self.objects.vms.get(name).filter(|vm| !vm.meta.deleting)?;
         let (cluster, pool) = (self.in_force()?, vm.meta.pool.as_deref()?);
         Some(match reason {
             _ if cluster.metadata.deletion_timestamp.is_some() => true,
             "Restore" => !self.is_in_backup(name) || self.invariants.causes.cut_off.contains(name),
-            "Surplus" => self.exceeds_size(&cluster.running, pool),
+            "Surplus" => self.exceeds_size(observed, &cluster.running, pool),
             "Outdated" => self.is_outdated(&cluster, pool, name)?,
             "Displaced" => vm.meta.adopted,
             "Unhealthy" => {
@@ -122,15 +128,27 @@ impl World {
         })
     }
 
-    fn exceeds_size(&self, spec: &GuestClusterSpec, pool: &str) -> bool {
+    /// A user may have deleted another VM since the operator looked.
+    fn exceeds_size(&self, observed: &Observed, spec: &GuestClusterSpec, pool: &str) -> bool {
         let workers = spec.workers.iter().find(|own| own.name == pool);
         let size = match (pool, self.invariants.causes.elastic_size) {
             (names::CONTROL_PLANE_POOL, _) => spec.control_plane.replicas.into(),
             (ELASTIC_POOL, Some(size)) => size,
             _ => workers.map_or(0, |pool| pool.replicas.into()),
         };
-        let vms = self.objects.vms.values().filter(|vm| !vm.meta.deleting);
-        let own = vms.filter(|vm| vm.meta.pool.as_deref() == Some(pool));
+        let is_kept = |name: &String| {
+            !self.invariants.removed.contains(name)
+                || self
+                    .objects
+                    .vms
+                    .get(name)
+                    .is_some_and(|vm| !vm.meta.deleting)
+        };
+        let vms = observed
+            .vms
+            .iter()
+            .filter(|(name, vm)| !vm.meta.deleting && is_kept(name));
+        let own = vms.filter(|(_, vm)| vm.meta.pool.as_deref() == Some(pool));
         own.count() > usize::try_from(size).unwrap_or_default()
     }
 
