@@ -12,7 +12,7 @@ use guestcluster_simulator::world::{Fault, RestoreKind, Step, World};
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::strategy::ValueTree;
-use proptest::test_runner::TestRunner;
+use proptest::test_runner::{TestRunner, contextualize_config};
 
 use crate::invariants::{MAX_TICKS, after, config, ends_ready, step};
 
@@ -118,17 +118,23 @@ fn converges(members: i32, seed: u64, steps: &[Step]) -> Result<(), TestCaseErro
     ends_ready(world)
 }
 
-// The slowest property has two halves, so that it uses two cores.
-proptest! {
-    #![proptest_config(ProptestConfig { cases: config().cases / 2, ..config() })]
-
-    #[test]
-    fn converges_with_one_member(seed: u64, steps in history()) {
-        converges(1, seed, &steps)?;
+/// The slowest property has two halves, so that it uses two cores.
+fn check_half(members: i32) {
+    let mut config = contextualize_config(config());
+    config.cases /= 2;
+    let histories = (any::<u64>(), history());
+    let check = |(seed, steps): (u64, Vec<Step>)| converges(members, seed, &steps);
+    if let Err(error) = TestRunner::new(config).run(&histories, check) {
+        panic!("{error}");
     }
+}
 
-    #[test]
-    fn converges_with_three_members(seed: u64, steps in history()) {
-        converges(3, seed, &steps)?;
-    }
+#[test]
+fn converges_with_one_member() {
+    check_half(1);
+}
+
+#[test]
+fn converges_with_three_members() {
+    check_half(3);
 }
