@@ -144,6 +144,8 @@ pub struct Observed {
     pub init_unfinished: bool,
     /// State read from the guest API.
     pub guest: Probe<Guest>,
+    /// The last probe failed, and `guest` is the result of an earlier one.
+    pub is_guest_unconfirmed: bool,
     /// The guest's LoadBalancer Services, oldest first. Probed only if mirrors are enabled or exist.
     pub guest_services: Probe<Vec<GuestService>>,
     /// The guest's PVs that keep data on machines. Probed whenever the guest is.

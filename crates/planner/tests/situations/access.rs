@@ -6,12 +6,13 @@ use guestcluster_api::conditions::ConditionType::{Accepted, CredentialsUpToDate}
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::spec::GuestClusterSpec;
 use guestcluster_planner::model::access::group_bindings;
+use guestcluster_planner::model::observed::{Observed, Probe};
 use guestcluster_simulator::pairs::settle;
 use guestcluster_simulator::world::Step::{
     AddClass, AddWorker, Backup, BreakSpec, CancelRestore, Hibernate, Inject, LimitQuota,
     LoseStatus, Orphan, Pause, Restore, Start, Stop,
 };
-use guestcluster_simulator::world::{Fault, RestoreKind, Step, World};
+use guestcluster_simulator::world::{Fault, ReconcileFault, RestoreKind, Step, World};
 use rstest::rstest;
 use serde_json::{Value, from_value, json};
 
@@ -300,4 +301,26 @@ fn restore_does_not_bring_the_policy_engine_back() {
     play(&mut world, &[RESTORE]);
     assert_eq!(world.completed_restores(), 1);
     assert!(!world.has_addon_object("network-policies"));
+}
+
+#[test]
+fn group_that_was_bound_after_the_last_probe_is_not_reported_as_gone() {
+    let mut world = guest();
+    let mut observed = world.observe();
+    if let Probe::Known(guest) = &mut observed.guest {
+        guest.group_bindings.clear();
+    }
+    world.step(REMOVE);
+    let is_up_to_date = |world: &World, observed| {
+        let status = world.dry_run_with(observed).1;
+        condition(&status, "CredentialsUpToDate").starts_with("True")
+    };
+    assert!(!is_up_to_date(&world, &observed));
+    world.reconcile(ReconcileFault::Rejected(0));
+    let unconfirmed = Observed {
+        is_guest_unconfirmed: true,
+        ..observed.clone()
+    };
+    assert!(!is_up_to_date(&world, &unconfirmed));
+    assert!(is_up_to_date(&world, &observed));
 }

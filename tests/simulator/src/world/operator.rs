@@ -455,7 +455,10 @@ impl World {
             ReconcileFault::StaleCache => with_probes(Observed::clone(old), &fresh),
             ReconcileFault::StaleAll => Observed::clone(old),
             ReconcileFault::StaleProbes if known => with_probes(fresh, old),
-            _ if tolerated => with_probes(fresh, old),
+            _ if tolerated => Observed {
+                is_guest_unconfirmed: true,
+                ..with_probes(fresh, old)
+            },
             _ => {
                 self.note_workers(false);
                 fresh

@@ -1,10 +1,11 @@
 //! Tracks the groups and the identity provider that a guest may still accept.
 
+use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::names;
 use guestcluster_api::status::{AccessStatus, GuestClusterStatus};
 
 use crate::manifests::{self, security};
-use crate::model::access::has_provider;
+use crate::model::access::{Grants, has_provider};
 use crate::model::desired::Desired;
 use crate::model::observed::Observed;
 use crate::model::security::GROUP_BINDINGS;
@@ -26,8 +27,8 @@ pub(crate) fn status(
     observed: &Observed,
     previous: &GuestClusterStatus,
 ) -> Option<AccessStatus> {
-    let bound = observed.guest.known().map(|guest| &guest.group_bindings);
-    if !is_in_use(desired, previous) && bound.into_iter().flatten().next().is_none() {
+    let bound = bound(observed, previous);
+    if !is_in_use(desired, previous) && bound.iter().flatten().next().is_none() {
         return None;
     }
     let mut status = previous.access.clone().unwrap_or_default();
@@ -41,6 +42,20 @@ pub(crate) fn status(
         status.bindings = Some(allowed.iter().cloned().chain(withdrawn).collect());
     }
     Some(status)
+}
+
+/// Returns what the guest may bind. Add-on sync may have bound a group after the probe, so only one
+/// from after the withdrawal was reported shows that it is gone.
+fn bound(observed: &Observed, status: &GuestClusterStatus) -> Option<Grants> {
+    let mut bound = observed.guest.known()?.group_bindings.clone();
+    let is_reported = status.conditions.iter().any(|own| {
+        own.type_ == ConditionType::CredentialsUpToDate.as_str() && own.status != "True"
+    });
+    if !is_reported || observed.is_guest_unconfirmed {
+        let last = status.access.iter().flat_map(|own| &own.bindings);
+        bound.extend(last.flatten().cloned());
+    }
+    Some(bound)
 }
 
 fn has_outdated_api_server(desired: &Desired, observed: &Observed) -> bool {
@@ -61,8 +76,8 @@ pub(super) fn has_withdrawn(
     status: &GuestClusterStatus,
 ) -> Option<bool> {
     let allowed = security::grants(desired);
-    if let Some(guest) = observed.guest.known() {
-        return Some(!guest.group_bindings.is_subset(&allowed));
+    if let Some(bound) = bound(observed, status) {
+        return Some(!bound.is_subset(&allowed));
     }
     let last = status.access.as_ref()?.bindings.as_ref()?;
     Some(last.iter().any(|grant| !allowed.contains(grant)))

@@ -105,6 +105,7 @@ fn report(state: &ClusterState, observed: &mut Observed, initialised: bool, time
         Probe::Unreachable(_) if !should_respond => Probe::NotProbed,
         result => result,
     };
+    observed.is_guest_unconfirmed = probes.guest.is_unconfirmed();
     observed.etcd = probes.etcd.answer.clone();
     observed.endpoint = probes.endpoint.answer.clone();
     observed.quorum_lost = probes.quorum_lost && matches!(observed.etcd, Probe::Unreachable(_));
