@@ -114,6 +114,12 @@ impl World {
         removed.any(|binding| self.binds(binding))
     }
 
+    pub(super) fn revive_bound_groups(&mut self) {
+        let mut dead = std::mem::take(&mut self.revocations.groups.dead);
+        dead.retain(|binding| !self.binds(binding));
+        self.revocations.groups.dead = dead;
+    }
+
     /// A removed group is dead once status says so, it has been unbound, or the guest is hibernated.
     pub(super) fn check_groups(&mut self, is_reported: bool) {
         let (requested, known) = (self.requested_bindings(), &self.revocations.groups);

@@ -37,6 +37,18 @@ impl World {
             })
     }
 
+    /// That holds for a start by hand only once the operator has seen the withdrawal, and may write.
+    pub(super) fn note_start_by_hand(&mut self) {
+        let could_act = self.cluster.as_ref().is_some_and(|own| {
+            !own.spec.paused && self.status().observed_generation == own.metadata.generation
+        });
+        if !could_act && !self.revocations.is_endpoint_closed {
+            self.revive_bound_groups();
+            let bound = self.guest.admin_group.as_ref();
+            self.revocations.dead.retain(|group| Some(group) != bound);
+        }
+    }
+
     pub(super) fn note_revocation(&mut self) {
         let group = self.issued_group().cloned();
         if self.is_asleep() {

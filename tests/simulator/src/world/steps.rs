@@ -179,6 +179,9 @@ impl World {
         if let Some(name) = nth(self.objects.vms.keys(), number)
             && !self.objects.vms[&name].halted_by_restore
         {
+            if strategy == "Always" && self.is_asleep() {
+                self.note_start_by_hand();
+            }
             self.set_strategy(&name, strategy);
         }
     }
