@@ -11,12 +11,14 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use guestcluster_api::conditions::Reason;
 use guestcluster_api::labels::Role;
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_api::status::GuestClusterStatus;
 
 use super::Context;
 use super::machines::MachineView;
+use crate::model::action::Blocker;
 use crate::model::address::{canonical, in_kubeconfig, parse, requested};
 use crate::model::cidr::Cidr;
 use crate::model::desired::Desired;
@@ -44,7 +46,17 @@ pub(crate) fn in_use(
 /// Returns whether the endpoint may be that of a cancelled restore, as no certificate has been read.
 pub(crate) fn is_unconfirmed(context: &Context<'_>) -> bool {
     let is_read = |name| context.observed.certificates.contains_key(name);
-    is_restore_undone(context.previous) && !context.machines.keys().any(is_read)
+    context.initialised
+        && is_restore_undone(context.previous)
+        && !context.machines.keys().any(is_read)
+}
+
+pub(crate) fn awaited_certificate(endpoint: &(String, u16)) -> Blocker {
+    let message = format!(
+        "Waiting to read an API server's certificate before using the endpoint {}",
+        server(endpoint)
+    );
+    Blocker::wait(Reason::Outdated, message)
 }
 
 /// A new request hides how the restore before it ended.

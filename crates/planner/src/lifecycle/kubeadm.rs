@@ -115,14 +115,12 @@ pub(crate) fn outdated_addons(context: &Context<'_>) -> Option<String> {
 /// Points joins and kube-proxy at the endpoint in use.
 pub(crate) fn move_endpoint(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     if let Some(configured) = context.initialised_guest().and_then(|g| g.server.as_ref())
-        && let Some(server) = context.endpoint.as_ref().map(endpoint::server)
+        && let Some(endpoint) = &context.endpoint
+        && let server = endpoint::server(endpoint)
         && *configured != server
     {
         if endpoint::is_unconfirmed(context) {
-            let message = format!(
-                "Waiting to read an API server's certificate before moving the endpoint to {server}"
-            );
-            plan.block(Reason::Outdated, message);
+            plan.block_once(endpoint::awaited_certificate(endpoint));
         } else {
             plan.push(Action::MoveEndpoint { server });
         }

@@ -280,6 +280,10 @@ fn ensure_user_data(
         return false;
     };
     if machine.is_none_or(|machine| machine.user_data.is_none()) {
+        if endpoint::is_unconfirmed(context) {
+            plan.block_once(endpoint::awaited_certificate(&endpoint));
+            return false;
+        }
         let mut metadata =
             boot_record::metadata(desired, pool, name, address.as_deref(), &identity.nics);
         if let Some(domain) = &identity.domain {

@@ -225,4 +225,12 @@ fn cancelled_restore_moves_no_endpoint_before_a_certificate_is_read() {
     assert!(!waits(&observed));
     observed.certificates.clear();
     assert!(waits(&observed));
+
+    world.step(guestcluster_simulator::world::Step::AddWorker);
+    let joins =
+        |action: &Action| matches!(action, Action::WriteUserData(data) if data.pool == "general");
+    super::super::until_planned(&mut world, joins);
+    let mut observed = world.observe();
+    observed.certificates.clear();
+    assert!(!world.dry_run_with(&observed).0.actions.iter().any(joins));
 }
