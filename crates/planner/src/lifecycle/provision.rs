@@ -213,6 +213,8 @@ pub(crate) fn create_machine(
     let must_skip = |m: &MachineView<'_>| {
         !m.is_lost()
             || is_abandoned(context, m)
+            // The edit that outdated such a disk may have been reverted since.
+            || (m.user_data.is_none() && m.disks.iter().any(|(_, disk)| disk.meta.deleting))
             || addresses::is_service_missing(m)
             || disruption::will_replace(context, m)
     };

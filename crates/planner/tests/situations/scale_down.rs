@@ -122,3 +122,20 @@ fn last_disk_of_a_removed_machine_starts_no_new_one_after_status_is_lost() {
     assert!(world.run_until_settled(MAX_TICKS), "{}", world.log());
     assert_eq!(world.violations(), [""; 0]);
 }
+
+#[test]
+fn no_machine_boots_from_a_disk_that_is_being_deleted() {
+    let mut world = settled(cluster("prod").workers("w", 1).build());
+    world.step(Step::DisconnectGuest);
+    world.step(Step::AddWorker);
+    until(&mut world, |world| {
+        world.observe().disks.contains_key("prod-w-2-root")
+    });
+    world.step(Step::ReconnectGuest);
+    let boots = |action: &Action| matches!(action, Action::WriteUserData(_));
+    until_planned(&mut world, boots);
+    let mut observed = world.observe();
+    let disk = observed.disks.get_mut("prod-w-2-root").unwrap();
+    disk.meta.deleting = true;
+    assert!(!world.dry_run_with(&observed).0.actions.iter().any(boots));
+}
