@@ -73,6 +73,7 @@ impl<T> Probe<T> {
 
 /// A snapshot of a guest cluster and its infrastructure.
 #[derive(Clone, Debug, Default, PartialEq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent observations")]
 pub struct Observed {
     /// The infrastructure cluster.
     pub infra: Infra,
