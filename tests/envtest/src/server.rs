@@ -1,7 +1,9 @@
 //! A test API server with its own etcd.
 
+use std::collections::BTreeSet;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -61,7 +63,7 @@ impl Server {
         let number = STARTED.fetch_add(1, Ordering::Relaxed);
         let dir = scratch.join(format!("real-api-{}-{number}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
-        let [client, peer, api] = free_ports();
+        let [client, peer, api] = [(); 3].map(|()| free_port());
         let etcd = etcd(tools, &dir, client, peer);
         let mut command = apiserver(tools, &dir, client, api);
         command.args(flags);
@@ -216,8 +218,14 @@ fn apiserver(tools: &Path, dir: &Path, etcd: u16, port: u16) -> Command {
     command
 }
 
-/// Returns ports that were free a moment ago.
-fn free_ports() -> [u16; 3] {
-    let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    listeners.map(|listener| listener.local_addr().unwrap().port())
+/// Returns a port that is free, and that no server of this process is about to bind.
+fn free_port() -> u16 {
+    static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+    loop {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        if GIVEN.lock().unwrap().insert(port) {
+            return port;
+        }
+    }
 }
