@@ -4,7 +4,7 @@
 
 use guestcluster_api::conditions::ConditionType::{Accepted, CredentialsUpToDate};
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_api::spec::GuestClusterSpec;
+use guestcluster_api::spec::{GuestClusterSpec, RotationStep};
 use guestcluster_planner::model::access::group_bindings;
 use guestcluster_planner::model::observed::{Observed, Probe};
 use guestcluster_simulator::pairs::settle;
@@ -301,6 +301,23 @@ fn restore_does_not_bring_the_policy_engine_back() {
     play(&mut world, &[RESTORE]);
     assert_eq!(world.completed_restores(), 1);
     assert!(!world.has_addon_object("network-policies"));
+}
+
+#[test]
+fn group_that_is_removed_during_a_rotation_is_reported_until_a_later_probe() {
+    let mut world = guest();
+    world.step(Step::Rotate(Some(RotationStep::Trust)));
+    until(&mut world, |world| {
+        condition(&world.status(), "CredentialsUpToDate").contains("Rotating")
+    });
+    let mut observed = world.observe();
+    if let Probe::Known(guest) = &mut observed.guest {
+        guest.group_bindings.clear();
+    }
+    world.step(REMOVE);
+    let status = world.dry_run_with(&observed).1;
+    let credentials = condition(&status, "CredentialsUpToDate");
+    assert!(credentials.contains("the removed groups"), "{credentials}");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Tracks the groups and the identity provider that a guest may still accept.
 
-use guestcluster_api::conditions::ConditionType;
+use guestcluster_api::conditions::{ConditionType, Reason};
 use guestcluster_api::names;
 use guestcluster_api::status::{AccessStatus, GuestClusterStatus};
 
@@ -49,7 +49,8 @@ pub(crate) fn status(
 fn bound(observed: &Observed, status: &GuestClusterStatus) -> Option<Grants> {
     let mut bound = observed.guest.known()?.group_bindings.clone();
     let is_reported = status.conditions.iter().any(|own| {
-        own.type_ == ConditionType::CredentialsUpToDate.as_str() && own.status != "True"
+        own.type_ == ConditionType::CredentialsUpToDate.as_str()
+            && own.reason == Reason::Revoking.as_str()
     });
     if !is_reported || observed.is_guest_unconfirmed {
         let last = status.access.iter().flat_map(|own| &own.bindings);
