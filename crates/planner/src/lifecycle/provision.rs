@@ -194,6 +194,17 @@ fn report_stopped(context: &Context<'_>, plan: &mut PlanBuilder) {
     }
 }
 
+/// The edit that outdated such a disk may have been reverted since.
+fn awaits_disk_deletion(plan: &mut PlanBuilder, machine: &MachineView<'_>) -> bool {
+    let mut disks = machine.disks.iter().filter(|_| machine.user_data.is_none());
+    let deleting = disks.find(|(_, disk)| disk.meta.deleting);
+    if let Some((name, _)) = deleting {
+        let message = format!("Waiting for the DataVolume {name} to be deleted");
+        plan.block(Reason::Provisioning, message);
+    }
+    deleting.is_some()
+}
+
 /// Creates a machine's missing objects. Disks and the address Service come first, so that they are
 /// ready when the machine may boot.
 pub(crate) fn create_machine(
@@ -213,13 +224,12 @@ pub(crate) fn create_machine(
     let must_skip = |m: &MachineView<'_>| {
         !m.is_lost()
             || is_abandoned(context, m)
-            // The edit that outdated such a disk may have been reverted since.
-            || (m.user_data.is_none() && m.disks.iter().any(|(_, disk)| disk.meta.deleting))
             || addresses::is_service_missing(m)
             || disruption::will_replace(context, m)
     };
-    if machine.is_some_and(|machine| must_skip(machine) || !check_root_disk(context, plan, machine))
-    {
+    if machine.is_some_and(|m| {
+        must_skip(m) || awaits_disk_deletion(plan, m) || !check_root_disk(context, plan, m)
+    }) {
         return;
     }
     let desired = context.desired;

@@ -137,5 +137,8 @@ fn no_machine_boots_from_a_disk_that_is_being_deleted() {
     let mut observed = world.observe();
     let disk = observed.disks.get_mut("prod-w-2-root").unwrap();
     disk.meta.deleting = true;
-    assert!(!world.dry_run_with(&observed).0.actions.iter().any(boots));
+    let (plan, _) = world.dry_run_with(&observed);
+    assert!(!plan.actions.iter().any(boots));
+    let mut causes = plan.blockers.iter().map(|blocker| &blocker.message);
+    assert!(causes.any(|cause| cause.contains("prod-w-2-root to be deleted")));
 }
