@@ -378,27 +378,6 @@ fn cancelled_restore_returns_to_an_endpoint_that_the_old_machines_serve() {
 }
 
 #[test]
-fn new_request_does_not_move_the_endpoint_to_that_of_a_cancelled_restore() {
-    let mut world = after(&[]);
-    world.step(Step::Restore(RestoreKind::Plain));
-    until(&mut world, |world| {
-        world.restore_phase() == Some(RestorePhase::Stopping)
-    });
-    world.step(Step::Rename(0));
-    until(&mut world, |world| {
-        world.restore_phase() == Some(RestorePhase::Joining)
-    });
-    world.step(Step::CancelRestore);
-    until(&mut world, |world| {
-        world.restore_phase() == Some(RestorePhase::Cancelled)
-    });
-    world.step(Step::Restore(RestoreKind::Plain));
-    until(&mut world, |world| world.observe().guest.known().is_some());
-    play(&mut world, &[Step::CancelRestore]);
-    assert_eq!(world.violations(), [""; 0]);
-}
-
-#[test]
 fn volumes_are_switched_back_only_while_every_machine_is_off() {
     let mut world = after(&[]);
     world.step(Step::Restore(RestoreKind::Volumes));

@@ -200,8 +200,10 @@ fn restore_has_the_etcdutl_of_its_rehearsal(#[case] version: &str, #[case] is_se
     assert_eq!(image, is_served.then_some("mirror/etcd:3.6.8-0"));
 }
 
-#[test]
-fn cancelled_restore_moves_no_endpoint_before_a_certificate_is_read() {
+#[rstest]
+fn cancelled_restore_moves_no_endpoint_before_a_certificate_is_read(
+    #[values(false, true)] is_requested_again: bool,
+) {
     let mut world = settled(prod().build());
     world.take_backup();
     world.request_restore(None);
@@ -210,6 +212,12 @@ fn cancelled_restore_moves_no_endpoint_before_a_certificate_is_read() {
     reach(&mut world, RestorePhase::Joining);
     world.cancel_restore();
     reach(&mut world, Cancelled);
+    if is_requested_again {
+        world.hold_verification(true);
+        world.request_restore(None);
+        reach(&mut world, RestorePhase::Verifying);
+        world.run_until(20, |_, _| false);
+    }
     until(&mut world, |world| world.observe().guest.known().is_some());
     let mut observed = world.observe();
     // A guest that is taken back during a restore can publish the new host early.
