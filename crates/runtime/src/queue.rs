@@ -5,6 +5,7 @@
 //!   Up to 64 more may run after [`Queue::release_slot_if_slow`].
 //! - A key added during its reconcile is reconciled again afterwards.
 //! - A key added several times is reconciled once, at the earliest requested time.
+//! - In a backlog, a key that polls lets those go first that have changed or have not run for long.
 //! - On shutdown no reconcile starts, and running ones get [`Limits::drain`] to finish.
 //! - Every key is reconciled at least once per [`Limits::resync`] until it is [`Requeue::Gone`].
 //!
@@ -24,7 +25,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use crate::clock::monotonic;
-use schedule::Schedule;
+use schedule::{Due, Schedule};
 
 /// Longer than a healthy server in the same data centre usually takes.
 const SLOW: Duration = Duration::from_millis(50);
@@ -115,7 +116,7 @@ impl<Id: Ord + Clone> Queue<Id> {
 
     /// Enqueues a key after `wait`, unless it is already due sooner.
     pub fn add_after(&self, id: Id, wait: Duration) {
-        self.schedule().add(id, monotonic() + wait);
+        self.schedule().add(id, Due::at(monotonic() + wait));
         self.shared.changed.notify_one();
     }
 

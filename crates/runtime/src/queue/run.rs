@@ -9,7 +9,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tracing::{Instrument, debug, error_span, warn};
 
-use super::schedule::GroupLimit;
+use super::schedule::{Due, GroupLimit};
 use super::{Limits, Queue, Requeue};
 use crate::backoff::{Backoff, Jitter, jittered};
 use crate::clock::{Instant, monotonic};
@@ -20,6 +20,9 @@ use crate::shutdown::Shutdown;
 
 /// An idle loop wakes this often to stay live.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A shorter delay, other than none, means that a key waits for something.
+const POLL: Duration = Duration::from_secs(20);
 
 /// Takes keys from a [`Queue`] and reconciles them.
 #[derive(Debug)]
@@ -179,9 +182,11 @@ where
                 Some(wait)
             }
         };
-        self.queue
-            .schedule()
-            .done(id, wait.map(|wait| monotonic() + wait));
+        let next = wait.map(|wait| Due {
+            at: monotonic() + wait,
+            is_poll: !wait.is_zero() && wait < POLL,
+        });
+        self.queue.schedule().done(id, next);
     }
 
     fn requeue_delay(&self, requeue: Requeue) -> Option<Duration> {
