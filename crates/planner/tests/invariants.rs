@@ -51,6 +51,7 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
         2 => (0..4_usize).prop_map(Step::Uncordon),
         1 => (0..4_usize, any::<bool>()).prop_map(|(host, is_on)| Step::TaintHost(host, is_on)),
         1 => (0..8_usize).prop_map(Step::Rebalance),
+        1 => (0..8_usize).prop_map(Step::MoveWorker),
         1 => (0..4_usize, 0..3_u8).prop_map(|(host, policy)| Step::StartMaintenance(host, policy)),
         2 => (0..4_usize).prop_map(Step::EndMaintenance),
         1 => (0..8_usize).prop_map(Step::Freeze),

@@ -189,7 +189,11 @@ impl Point {
             world.run_until(10, |world, _| !world.is_changing_owner());
         }
         world.delete_cluster();
-        world.run_until(100, |world, _| world.cluster().is_none());
+        if !world.run_until(100, |world, _| world.cluster().is_none()) {
+            // A VM on a dead host may still write to its disks.
+            apply(&mut world, Operation::HostLoss.undo());
+            world.run_until(100, |world, _| world.cluster().is_none());
+        }
         world.object_names()
     }
 
@@ -315,10 +319,14 @@ fn check_status(world: &World) -> Result<(), String> {
         return Err(work.to_owned());
     }
     let (pool, status) = (&spec.workers[0], world.status());
+    // A worker on a dead host is kept beside its stand-in.
+    let mut down = world.running();
+    down.retain(|name| name.contains(&pool.name) && world.is_on_dead_host(name));
+    let size = pool.replicas + i32::try_from(down.len()).unwrap_or(0);
     let exceeds = status
         .workers
         .iter()
-        .any(|own| own.name == pool.name && own.replicas > pool.replicas);
+        .any(|own| own.name == pool.name && own.replicas > size);
     ensure(!(is_done && exceeds), "a pool exceeds its accepted size")
 }
 

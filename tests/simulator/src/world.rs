@@ -4,6 +4,7 @@
 //! one step, paced by the seed. The operator runs on [`Step::Reconcile`], or when its queue says so.
 //! Invariants are checked at every action, and failures are collected in [`World::violations`].
 
+mod actions;
 mod addons;
 mod adopted;
 mod autoscaler;

@@ -7,7 +7,7 @@ use guestcluster_api::spec::GuestClusterSpec;
 use guestcluster_planner::model::action::{Action, LoadBalancerAction, Plan};
 use guestcluster_planner::model::observed::{Observed, Probe};
 use guestcluster_simulator::build::cluster;
-use guestcluster_simulator::pairs::settle;
+use guestcluster_simulator::pairs::{self, Operation, settle};
 use guestcluster_simulator::world::{Fault, Step, World};
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
@@ -57,6 +57,15 @@ fn a_stand_in_serves_until_the_worker_is_back(
     world.step(step);
     settle(&mut world);
     assert_eq!(machines(&world), before, "{}", world.log());
+}
+
+#[test]
+fn the_pair_operation_gets_a_stand_in() {
+    let mut world = pairs::guest(1, false);
+    for step in Operation::HostLoss.start() {
+        world.step(*step);
+    }
+    until(&mut world, |world| world.has_node("prod-general-2"));
 }
 
 #[test]

@@ -80,6 +80,10 @@ operations! {
     FleetRollout: [on(Feature::ClassLabel)], undo [off(Feature::ClassLabel)];
     /// A worker hangs, and is remediated.
     Hang: [Step::Freeze(usize::MAX)], undo [];
+    /// A worker's host dies, and nobody fences it.
+    HostLoss:
+        [Step::Inject(Fault::NoFencer, true), Step::MoveWorker(1), Step::KillHost(1)],
+        undo [Step::ReviveHost(1), Step::Inject(Fault::NoFencer, false)];
     /// A PVC is bound to a local PV on a worker.
     LocalVolume: [on(Feature::LocalVolume)], undo [off(Feature::LocalVolume)];
     /// The host of most machines is drained.
@@ -139,6 +143,7 @@ impl Operation {
                 | Self::Hibernate
                 | Self::Addons
                 | Self::Expose
+                | Self::HostLoss
                 | Self::LocalVolume
                 | Self::Drain
                 | Self::DrainTaint

@@ -181,7 +181,7 @@ impl World {
         }
     }
 
-    pub(super) fn is_on_dead_host(&self, name: &str) -> bool {
+    pub(crate) fn is_on_dead_host(&self, name: &str) -> bool {
         let host = self.objects.vmis.get(name).and_then(|i| i.host.as_ref());
         host.is_some_and(|host| self.hosts_down.contains(host))
     }

@@ -35,6 +35,8 @@ pub enum Step {
     Advance(u8),
     /// The n-th running machine restarts with a new VMI.
     PowerCycle(usize),
+    /// An administrator live-migrates the last worker to the n-th host.
+    MoveWorker(usize),
     /// The n-th host fails.
     KillHost(usize),
     /// The n-th host recovers.
@@ -147,7 +149,7 @@ macro_rules! names {
 }
 
 names! {
-    Switch TaintHost Rebalance
+    Switch TaintHost Rebalance MoveWorker
     Replace Restart CloseWindow
     Reconcile Advance PowerCycle KillHost ReviveHost DisconnectGuest ReconnectGuest Stop Start
     DeleteVm AddWorker Scale RemoveWorker Upgrade Rename Hibernate Revoke BindGroup Rotate Drain Uncordon

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use guestcluster_api::host_maintenance::CapacityPolicy;
+use guestcluster_api::labels::Role;
 use guestcluster_api::requests::Request;
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_planner::facts::machines::recorded;
@@ -11,6 +12,7 @@ use guestcluster_planner::model::desired::Desired;
 use guestcluster_planner::model::observed::{Observed, Pause};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
+use super::kubevirt::role_of;
 use super::{Fault, Step, World};
 
 impl World {
@@ -40,6 +42,7 @@ impl World {
                     self.taint_host(&host, is_on);
                 }
             }
+            Step::MoveWorker(host) => self.move_worker(host),
             Step::Rebalance(number) => {
                 if let Some(name) = nth(self.objects.vmis.keys(), number) {
                     self.evict_launcher(&name, false);
@@ -145,6 +148,19 @@ impl World {
     /// Enables or disables N+1 results. A freshly started operator has none.
     pub const fn set_n_plus_one(&mut self, enabled: bool) {
         self.n_plus_one = enabled;
+    }
+
+    fn move_worker(&mut self, host: usize) {
+        let host = nth(self.infra.hosts.iter().map(|host| &host.name), host);
+        let mut workers = self.objects.vmis.iter().rev();
+        let worker = workers.find(|(name, vmi)| {
+            role_of(name) == Role::Worker && vmi.phase == "Running" && !self.is_on_dead_host(name)
+        });
+        if let Some((worker, host)) = worker.map(|(name, _)| name.clone()).zip(host)
+            && self.free_hosts(&worker).contains(&host)
+        {
+            self.bind(&worker, &host);
+        }
     }
 
     /// Binds the machine's Pod to a host, bypassing the scheduler.

@@ -62,15 +62,22 @@ fn stop(context: &Context<'_>, plan: &mut PlanBuilder, role: Role) -> bool {
     let Some(first) = running.iter().max_by_key(|m| m.host_is_dead) else {
         return true;
     };
-    let message = match first.host().filter(|_| first.host_is_dead) {
-        Some(host) => format!(
-            "{} cannot stop until host {host} is recovered or fenced",
-            first.name
+    match first.host().filter(|_| first.host_is_dead) {
+        Some(host) => plan.block_on_user(
+            Reason::Hibernating,
+            format!(
+                "{} cannot stop until host {host} is recovered or fenced",
+                first.name
+            ),
         ),
-        None if role == Role::Worker => "Waiting for the workers to shut down".to_owned(),
-        None => "Waiting for the control plane to shut down".to_owned(),
-    };
-    plan.block(Reason::Hibernating, message);
+        None if role == Role::Worker => {
+            plan.block(Reason::Hibernating, "Waiting for the workers to shut down");
+        }
+        None => plan.block(
+            Reason::Hibernating,
+            "Waiting for the control plane to shut down",
+        ),
+    }
     plan.requeue_at(context.in_seconds(5), "hibernation");
     false
 }
