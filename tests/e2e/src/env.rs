@@ -210,7 +210,10 @@ impl TestEnv {
         if let Some(mut stdin) = child.stdin.take() {
             stdin.write_all(input.as_bytes()).await?;
         }
-        let waited = tokio::time::timeout(Duration::from_secs(300), child.wait_with_output());
+        // `helm --wait` waits for Pods, which take minutes to start in an emulated machine.
+        let is_emulated = self.infra().is_ok_and(|own| own.options().real.is_some());
+        let limit = Duration::from_secs(if is_emulated { 1200 } else { 300 });
+        let waited = tokio::time::timeout(limit, child.wait_with_output());
         let output = waited
             .await
             .with_context(|| format!("{name} {arguments:?} timed out"))??;

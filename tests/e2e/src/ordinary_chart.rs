@@ -11,7 +11,7 @@ pub async fn install(cluster: &Cluster<'_>, has_database: bool) -> Result<()> {
     let (env, file) = (cluster.env, tempfile::NamedTempFile::new()?);
     serde_json::to_writer(&file, &cluster.kubeconfig().await?)?;
     let line = format!(
-        "install shop {} -n shop --create-namespace --wait --timeout=10m \
+        "install shop {} -n shop --create-namespace --wait --timeout=15m \
          --set=database={has_database} --kubeconfig={}",
         env.file("tests/e2e/chart").display(),
         file.path().display()
