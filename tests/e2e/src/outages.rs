@@ -19,11 +19,14 @@ use crate::wait::until;
 const STREAK: u32 = 30;
 /// A request to a dead backend takes this long to fail.
 const MARGIN: Duration = Duration::from_secs(3);
+/// Longer than it takes to withdraw a worker.
+const CALM: Duration = Duration::from_secs(20);
 
 /// The scenarios, in order.
 pub fn scenarios() -> Vec<Scenario> {
     vec![
         scenario!(create, prerequisite),
+        scenario!(false_alarm_heals, faults),
         scenario!(worker_host_dies, faults),
         scenario!(broken_components_are_named),
     ]
@@ -42,6 +45,48 @@ async fn create(env: &TestEnv) -> Result<()> {
     });
     cluster(env).apply(2, &spec).await?;
     cluster(env).wait_until_healthy(1, 2).await
+}
+
+/// A worker is cut off for less than the guest needs to notice. Its Pod serves again, and stays.
+async fn false_alarm_heals(env: &TestEnv) -> Result<()> {
+    let (cluster, worker) = (cluster(env), "shop-general-1");
+    let local = json!({ "spec": { "externalTrafficPolicy": "Local" } });
+    let address = app::publish(&cluster, "local", &local).await?;
+    let serves = || async {
+        let node = app::fetch((address, 80).into()).await?;
+        Ok((node == worker).then_some(()))
+    };
+    until("the worker serves", app::TIMEOUT, serves).await?;
+    let pods = "get pods -l app=web -o jsonpath={.items[*].metadata.uid}";
+    let node = format!(
+        "get node {worker} -o jsonpath={{.status.conditions[?(@.type==\"Ready\")].lastTransitionTime}}"
+    );
+    let state = async || {
+        let pods = guest_kubectl(&cluster, pods, "").await?;
+        anyhow::Ok((pods, guest_kubectl(&cluster, &node, "").await?))
+    };
+    let before = state().await?;
+
+    env.fault(Fault::Cut(cluster.target(worker))).await?;
+    let requests = last_failed_request(address, Instant::now()).await;
+    env.fault(Fault::Restore(cluster.target(worker))).await?;
+    println!("  last failed request {:.0?}", requests?);
+    until("the worker serves again", app::TIMEOUT, serves).await?;
+    let since = "get pods -l app=web \
+                 -o jsonpath={.items[*].status.conditions[?(@.type==\"Ready\")].lastTransitionTime}";
+    let (healed, start) = (guest_kubectl(&cluster, since, "").await?, Instant::now());
+    while start.elapsed() < CALM {
+        app::fetch((address, 80).into()).await?;
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+    let later = guest_kubectl(&cluster, since, "").await?;
+    ensure!(later == healed, "a Pod flapped: {healed}, then {later}");
+    let after = state().await?;
+    ensure!(
+        after == before,
+        "the guest itself acted: {before:?}, then {after:?}"
+    );
+    Ok(())
 }
 
 /// Nobody fences the host. Requests, the replica and the pool's capacity return all the same, and the
