@@ -226,6 +226,7 @@ impl Import<'_> {
             }
             let disk = ctx.run.disk(&volume_name(pvc));
             match content {
+                Content::Empty if ctx.options.real.is_some() => create_blank(&disk)?,
                 Content::Empty => {}
                 Content::Image(image) => match &image.format {
                     ImageFormat::Layers(_) => import_image(&disk, image)?,
@@ -364,6 +365,12 @@ fn is_owned(pvc: &PersistentVolumeClaim, volume: &DynamicObject) -> bool {
 fn may_adopt(pvc: &PersistentVolumeClaim, volume: &DynamicObject) -> bool {
     let allowed = volume.annotations().get(ALLOW_ADOPTION);
     pvc.owner_references().is_empty() && allowed.is_some_and(|value| value == "true")
+}
+
+/// KubeVirt hot-plugs no Filesystem volume that lacks its file.
+fn create_blank(disk: &Path) -> std::io::Result<()> {
+    std::fs::create_dir_all(disk)?;
+    File::create(disk.join(DISK_FILE))?.set_permissions(PermissionsExt::from_mode(0o666))
 }
 
 /// Writes a qcow2 image as the raw disk of a real VM.
