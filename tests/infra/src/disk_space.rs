@@ -14,6 +14,8 @@ use crate::process;
 const EVICTION_THRESHOLD_PERCENT: u64 = 15;
 /// Upper estimate of what a run with two dozen machines writes.
 const RUN_BYTES: u64 = 6 << 30;
+/// Real hosts add their images, and the disks of VMs.
+const REAL_HOSTS_BYTES: u64 = 14 << 30;
 /// Room for copies of the node images' stores, and for a build beside the run.
 const SPARE_BYTES: u64 = 4 << 30;
 /// Apparent size of a run's own filesystem.
@@ -29,10 +31,11 @@ enum Space {
 
 /// Fails if a run does not fit into the empty directory `dir`. Mounts a filesystem there if guests
 /// would otherwise evict their Pods.
-pub async fn provide(dir: &Path) -> Result<()> {
+pub async fn provide(dir: &Path, has_real_hosts: bool) -> Result<()> {
     let stats = statvfs(dir).with_context(|| format!("statvfs {}", dir.display()))?;
     let bytes = |blocks: u64| blocks.saturating_mul(stats.fragment_size());
-    match space(bytes(stats.blocks()), bytes(stats.blocks_available())) {
+    let more = if has_real_hosts { REAL_HOSTS_BYTES } else { 0 };
+    match space(bytes(stats.blocks()), bytes(stats.blocks_available()), more) {
         Space::Ample => Ok(()),
         Space::NearThreshold => mount_own(dir).await,
         Space::Missing(bytes) => anyhow::bail!(
@@ -43,9 +46,10 @@ pub async fn provide(dir: &Path) -> Result<()> {
     }
 }
 
-fn space(size: u64, free: u64) -> Space {
-    match free.checked_sub(RUN_BYTES + SPARE_BYTES) {
-        None => Space::Missing(RUN_BYTES + SPARE_BYTES - free),
+fn space(size: u64, free: u64, more: u64) -> Space {
+    let needed = RUN_BYTES + SPARE_BYTES + more;
+    match free.checked_sub(needed) {
+        None => Space::Missing(needed - free),
         Some(left) if left < size / 100 * EVICTION_THRESHOLD_PERCENT => Space::NearThreshold,
         Some(_) => Space::Ample,
     }
@@ -74,9 +78,13 @@ mod tests {
     #[test]
     fn large_disk_needs_no_more_free_space_than_a_small_one() {
         const GIB: u64 = 1 << 30;
-        assert_eq!(space(200 * GIB, 45 * GIB), Space::Ample);
-        assert_eq!(space(200 * GIB, 35 * GIB), Space::NearThreshold);
-        assert_eq!(space(2000 * GIB, 10 * GIB), Space::NearThreshold);
-        assert_eq!(space(20 * GIB, 8 * GIB), Space::Missing(2 * GIB));
+        assert_eq!(space(200 * GIB, 45 * GIB, 0), Space::Ample);
+        assert_eq!(
+            space(200 * GIB, 45 * GIB, REAL_HOSTS_BYTES),
+            Space::NearThreshold
+        );
+        assert_eq!(space(200 * GIB, 35 * GIB, 0), Space::NearThreshold);
+        assert_eq!(space(2000 * GIB, 10 * GIB, 0), Space::NearThreshold);
+        assert_eq!(space(20 * GIB, 8 * GIB, 0), Space::Missing(2 * GIB));
     }
 }

@@ -126,7 +126,7 @@ pub async fn up(options: UpOptions, progress: &Progress) -> anyhow::Result<Infra
     for change in raise_limits()? {
         progress.note(&change);
     }
-    create_dirs(&run, desired.fake_vms).await?;
+    create_dirs(&run, &desired).await?;
     desired.write(&run)?;
     let mut runner = start_runner(&run)?;
     let step = progress.step(format!("local infrastructure {}", run.name()));
@@ -353,13 +353,13 @@ fn check_reusable(infra: &Infra, desired: &RunnerOptions) -> anyhow::Result<()> 
     Ok(())
 }
 
-async fn create_dirs(run: &RunDir, fake_vms: bool) -> anyhow::Result<()> {
+async fn create_dirs(run: &RunDir, options: &RunnerOptions) -> anyhow::Result<()> {
     fs::DirBuilder::new()
         .mode(0o755)
         .create(run.root())
         .with_context(|| format!("cannot create {}", run.root().display()))?;
-    if !fake_vms {
-        disk_space::provide(run.root()).await?;
+    if !options.fake_vms {
+        disk_space::provide(run.root(), options.real.is_some()).await?;
     }
     for dir in [run.logs(), run.pki(), run.kubeconfigs()] {
         fs::create_dir(&dir)?;
