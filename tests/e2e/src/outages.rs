@@ -183,6 +183,19 @@ async fn broken_components_are_named(env: &TestEnv) -> Result<()> {
     ] {
         guest_kubectl(&cluster, line, "").await?;
     }
+    let causes = ["forwrad", "kube-proxy may not watch", "Nobody can sign in"];
+    wait_for_causes(&cluster, &causes).await?;
+    let list = env.plugin(&["list", "-n", cluster.namespace]).await?;
+    ensure!(list.contains("ComponentFailing"), "{list}");
+
+    let unbind =
+        r#"patch clusterrolebinding kubeadm:apiserver-kubelet-client -p {"subjects":null}"#;
+    guest_kubectl(&cluster, unbind, "").await?;
+    wait_for_causes(&cluster, &["logs and exec fail"]).await?;
+    cluster.delete().await
+}
+
+async fn wait_for_causes(cluster: &Cluster<'_>, causes: &[&str]) -> Result<()> {
     let start = Instant::now();
     let message = until("status names the outages", READY_TIMEOUT, || async {
         let conditions = cluster.get().await?.status.unwrap_or_default().conditions;
@@ -190,7 +203,6 @@ async fn broken_components_are_named(env: &TestEnv) -> Result<()> {
             .into_iter()
             .find(|c| c.type_ == "ComponentsHealthy");
         let message = found.context("no such condition")?.message;
-        let causes = ["forwrad", "kube-proxy may not watch", "Nobody can sign in"];
         ensure!(
             causes.iter().all(|cause| message.contains(cause)),
             "{message}"
@@ -198,7 +210,5 @@ async fn broken_components_are_named(env: &TestEnv) -> Result<()> {
         Ok(Some(message))
     });
     println!("  {} after {:.0?}", message.await?, start.elapsed());
-    let list = env.plugin(&["list", "-n", cluster.namespace]).await?;
-    ensure!(list.contains("ComponentFailing"), "{list}");
-    cluster.delete().await
+    Ok(())
 }
