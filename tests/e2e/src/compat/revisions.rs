@@ -32,6 +32,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(upgrade_touches_no_vm, faults, prerequisite),
         scenario!(restore_completes, faults),
         scenario!(windows::open_window_applies_edit, faults),
+        scenario!(windows::history_has_the_edit, faults),
         scenario!(rollback_holds_a_new_guest, faults),
         scenario!(delete, faults),
     ]

@@ -98,6 +98,11 @@ pub(super) async fn open_window_applies_edit(env: &TestEnv) -> Result<()> {
         after.contains_key(NEW_WORKER) && after.get(MEMBER) == before.get(MEMBER),
         "expected only a new worker: machines were {before:?} and are {after:?}"
     );
+    Ok(())
+}
+
+/// For releases that stored the spec from before the edit. The fifth kept only the edited one.
+pub(super) async fn history_has_the_edit(env: &TestEnv) -> Result<()> {
     let history = env.plugin(&["history", NAME, "-n", NAME]).await?;
     ensure!(history.contains("-> \"6Gi\""), "{history}");
     let events = kubectl(
