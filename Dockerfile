@@ -1,6 +1,6 @@
 # The operator's image: one static binary and nothing else.
 #   docker build -t registry.example.com/guestcluster/operator:TAG .
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /source
 COPY . .
 # As `cargo xtask` builds it: naming the target keeps the flag away from build scripts and macros.

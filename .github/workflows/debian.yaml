@@ -23,7 +23,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
           cache: false
       - uses: mamba-org/setup-micromamba@v2
@@ -44,7 +44,7 @@ jobs:
             --volume "$(command -v micromamba):/usr/local/bin/micromamba:ro" \
             --volume "$PWD:/src" --workdir /src \
             --env COMMAND --env CARGO_INCREMENTAL=0 \
-            rust:1.95-bookworm bash -ec '
+            rust:1.100-bookworm bash -ec '
               export PATH=/usr/local/go/bin:$PATH
               git config --global safe.directory "*"
               rustup component add clippy rustfmt

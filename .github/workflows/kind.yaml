@@ -32,13 +32,13 @@ jobs:
     timeout-minutes: 120
     # The node image is built on Debian, as root, with mounts and chroot.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache-dependency-path: tests/tools/*/go.sum
       - uses: azure/setup-helm@v4
       - run: cargo xtask dist

@@ -45,7 +45,7 @@ jobs:
     timeout-minutes: 150
     # The node image is built on Debian, as root, with mounts and chroot.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged
     steps:
       - uses: actions/checkout@v5
@@ -55,7 +55,7 @@ jobs:
       - run: git config --global safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false
       - uses: azure/setup-helm@v4
       - uses: actions/download-artifact@v7

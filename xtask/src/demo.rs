@@ -56,7 +56,7 @@ const DURATION: &str =
 const NAMESPACE: &str = "demo";
 const CLUSTER: &str = "demo";
 /// Long enough for software emulation on a busy machine.
-const READY_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+const READY_TIMEOUT: Duration = Duration::from_mins(30);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs the subcommand.

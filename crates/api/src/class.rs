@@ -144,7 +144,7 @@ impl GuestClusterClassSpec {
             .tenant_quotas
             .iter()
             .find(|entry| entry.tenant == tenant);
-        let own = own.map(|entry| entry.quota.clone()).unwrap_or_default();
+        let own = own.map_or_default(|entry| entry.quota.clone());
         Quota {
             guests: own.guests.or(common.guests),
             cpu: own.cpu.or(common.cpu),

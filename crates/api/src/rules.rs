@@ -32,9 +32,7 @@ fn set(schema: &mut Schema, keyword: &str, value: impl Into<Value>) {
 /// Adds a rule for every map key or list item `x`, unless there are too many anyway.
 fn each(schema: &mut Schema, expression: &str, message: &str) {
     let limit = schema.get("maxProperties").or(schema.get("maxItems"));
-    let guard = limit
-        .map(|limit| format!("size(self) > {limit} || "))
-        .unwrap_or_default();
+    let guard = limit.map_or_default(|limit| format!("size(self) > {limit} || "));
     rule(
         schema,
         &format!("{guard}self.all(x, {expression})"),

@@ -226,14 +226,12 @@ pub fn serve(
     Ok(())
 }
 
+#[expect(deprecated, reason = "so is every way to use ring in rustls 0.23")]
 fn server_config(tls: &Tls) -> Result<ServerConfig, Box<dyn std::error::Error>> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates(&tls.ca));
-    let clients =
-        WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone()).build()?;
-    Ok(ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
+    let clients = WebPkiClientVerifier::builder(roots.into()).build()?;
+    Ok(ServerConfig::builder()
         .with_client_cert_verifier(clients)
         .with_single_cert(
             certificates(&tls.certificate),

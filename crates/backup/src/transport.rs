@@ -13,7 +13,7 @@ use reqwest::{Proxy, redirect};
 use rustls::client::WebPkiServerVerifier;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ClientConfig, ConfigBuilder, RootCertStore, WantsVerifier};
+use rustls::{ClientConfig, RootCertStore};
 
 use crate::failed;
 use verifier::Verifier;
@@ -43,12 +43,6 @@ fn roots(ca: Option<&[u8]>) -> io::Result<RootCertStore> {
     Ok(roots)
 }
 
-fn tls_builder() -> io::Result<ConfigBuilder<ClientConfig, WantsVerifier>> {
-    ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(failed("configure TLS"))
-}
-
 /// Signed requests must follow no redirects. reqwest's own rule for `NO_PROXY` differs from kubectl's.
 fn builder(tls: ClientConfig) -> ClientBuilder {
     Client::builder()
@@ -65,11 +59,12 @@ fn build(builder: ClientBuilder) -> io::Result<Client> {
 
 /// Returns a client that uses no proxy, and trusts `ca`, or else the public CAs. `identity` is a
 /// certificate and key. All are PEM.
+#[expect(deprecated, reason = "so is every way to use ring in rustls 0.23")]
 pub(crate) fn direct_client(
     ca: Option<&[u8]>,
     identity: Option<(&[u8], &[u8])>,
 ) -> io::Result<Client> {
-    let tls = tls_builder()?.with_root_certificates(roots(ca)?);
+    let tls = ClientConfig::builder().with_root_certificates(roots(ca)?);
     let tls = match identity {
         Some((certificate, key)) => {
             let key = PrivateKeyDer::from_pem_slice(key).map_err(failed("parse tls.key"))?;
@@ -83,11 +78,12 @@ pub(crate) fn direct_client(
 
 /// Returns a client that trusts `ca`, which may hold the server's own certificate, or else the
 /// public CAs.
+#[expect(deprecated, reason = "so is every way to use ring in rustls 0.23")]
 pub(crate) fn s3_client(ca: Option<&[u8]>, proxy: Option<&Uri>) -> io::Result<Client> {
-    let tls = tls_builder()?;
+    let tls = ClientConfig::builder();
     let (roots, provider) = (Arc::new(roots(ca)?), tls.crypto_provider().clone());
     let verifier = Verifier {
-        trusted: ca.map(certificates).unwrap_or_default(),
+        trusted: ca.map_or_default(certificates),
         standard: WebPkiServerVerifier::builder_with_provider(roots, provider)
             .build()
             .map_err(failed("configure TLS"))?,
@@ -105,6 +101,7 @@ pub(crate) fn s3_client(ca: Option<&[u8]>, proxy: Option<&Uri>) -> io::Result<Cl
 }
 
 /// Downloads a small text, through the proxy of the standard variables.
+#[expect(deprecated, reason = "so is every way to use ring in rustls 0.23")]
 pub fn get_text(url: &str) -> io::Result<String> {
     // The closure below cannot report an invalid proxy.
     proxy::select(&url.parse().map_err(io::Error::other)?, None).map_err(io::Error::other)?;
@@ -112,7 +109,7 @@ pub fn get_text(url: &str) -> io::Result<String> {
         let proxy = proxy::select(&url.as_str().parse().ok()?, None).ok()??;
         Some(proxy.to_string())
     });
-    let tls = tls_builder()?.with_root_certificates(roots(None)?);
+    let tls = ClientConfig::builder().with_root_certificates(roots(None)?);
     let builder = builder(tls.with_no_client_auth()).redirect(redirect::Policy::default());
     let response = build(builder.proxy(proxy))?.get(url).send();
     let response = response.map_err(|error| root_cause(&error))?;

@@ -68,6 +68,7 @@ fn links(own: &Guest, other: &Guest, own_is_old: bool) -> [String; 2] {
 }
 
 /// Returns whether a peer that trusts only `root` accepts a server, and a client, of `issuer`.
+#[expect(deprecated, reason = "so is every way to use ring in rustls 0.23")]
 fn accepts(root: &Guest, link: &str, issuer: &Guest) -> (bool, bool) {
     let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
     let mut roots = RootCertStore::empty();

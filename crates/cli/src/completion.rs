@@ -209,8 +209,5 @@ fn spellings(flag: &Arg) -> impl Iterator<Item = String> {
 }
 
 fn described(name: &str, help: Option<&impl ToString>) -> String {
-    format!(
-        "{name}\t{}",
-        help.map(ToString::to_string).unwrap_or_default()
-    )
+    format!("{name}\t{}", help.map_or_default(ToString::to_string))
 }

@@ -108,8 +108,7 @@ fn history(guest: &ResolvedGuest, revisions: &[Revision]) -> History {
             .collect(),
         waiting: guest
             .candidate()
-            .map(|new| diff::changes(&machines(&guest.running), &machines(new)))
-            .unwrap_or_default(),
+            .map_or_default(|new| diff::changes(&machines(&guest.running), &machines(new))),
     }
 }
 

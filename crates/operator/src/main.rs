@@ -39,8 +39,6 @@ fn start(args: Args) -> anyhow::Result<ExitCode> {
     // kube_client logs every failed guest connection, and undecodable bodies, which may be Secrets.
     // Both are also returned as errors.
     telemetry::init(&format!("{},kube_client=off", args.log_level), format)?;
-    // Cannot fail: no provider is installed yet.
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(THREADS)
         .enable_all()

@@ -131,9 +131,7 @@ impl Analyzer {
     /// Returns the latest result of each drain, by host.
     pub(crate) fn drains(&self) -> BTreeMap<String, Feasibility> {
         let latest = lock(&self.shared.latest).clone();
-        latest
-            .map(|latest| latest.results.drains.clone())
-            .unwrap_or_default()
+        latest.map_or_default(|latest| latest.results.drains.clone())
     }
 
     /// Returns the latest result for `host`, if it includes Cluster API machines. It lags changes

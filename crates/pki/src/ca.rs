@@ -1,7 +1,5 @@
 //! A guest's CAs, and issuing certificates with them.
 
-use std::net::IpAddr;
-
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, SanType,
@@ -178,7 +176,7 @@ pub(crate) fn subject(common_name: &str, organization: Option<&str>) -> Distingu
 
 fn san(name: &SubjectAltName) -> Result<SanType, Error> {
     match name {
-        SubjectAltName::Ip(address) => Ok(SanType::IpAddress(IpAddr::clone(address))),
+        SubjectAltName::Ip(address) => Ok(SanType::IpAddress(*address)),
         SubjectAltName::Dns(host) => host
             .as_str()
             .try_into()

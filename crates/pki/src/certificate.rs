@@ -180,8 +180,7 @@ fn subject(x509: &X509Certificate<'_>) -> Subject {
             .subject()
             .iter_common_name()
             .next()
-            .map(text)
-            .unwrap_or_default(),
+            .map_or_default(text),
         organizations: x509.subject().iter_organization().map(text).collect(),
     }
 }

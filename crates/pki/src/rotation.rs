@@ -76,9 +76,9 @@ impl SecretData {
 
     /// Returns each removed encryption key, or the SHA-256 of each removed private key.
     pub fn retired(&self) -> impl Iterator<Item = &[u8]> {
-        self.get(RETIRED)
-            .unwrap_or_default()
-            .chunks_exact(EncryptionKey::LENGTH)
+        let all = self.get(RETIRED).unwrap_or_default();
+        let (keys, _) = all.as_chunks::<{ EncryptionKey::LENGTH }>();
+        keys.iter().map(|key| &key[..])
     }
 }
 

@@ -256,9 +256,7 @@ mod tests {
         let change = |edit: fn(&mut Host)| {
             let mut host = host();
             edit(&mut host);
-            refusal(&host, &needs())
-                .map(|r| r.to_string())
-                .unwrap_or_default()
+            refusal(&host, &needs()).map_or_default(|r| r.to_string())
         };
         assert_eq!(change(|h| h.ready = false), "is not ready");
         assert!(change(|h| h.unschedulable = true).contains("uncordon"));

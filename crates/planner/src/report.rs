@@ -355,8 +355,7 @@ impl Pools<'_> {
             failure_domain: machine.failure_domain().map(str::to_owned),
             addresses: machine
                 .user_data
-                .map(|secret| secret.networks.status())
-                .unwrap_or_default(),
+                .map_or_default(|secret| secret.networks.status()),
             version: machine
                 .node
                 // A guest's administrator can put anything here.

@@ -71,7 +71,7 @@ fn adoption_restarts_no_machine() {
 fn paused_guest_reports_adopted_machines_and_etcd() {
     let mut world = adopted(prod());
     world.edit(|cluster| cluster.spec.paused = true);
-    assert!(world.reconcile(ReconcileFault::None).actions.is_empty());
+    assert_eq!(world.reconcile(ReconcileFault::None).actions, []);
     let status = world.status();
     let machines = recorded(&status).map(|machine| (&*machine.name, &*machine.phase));
     let ready: Vec<_> = MACHINES.into_iter().map(|name| (name, "Ready")).collect();

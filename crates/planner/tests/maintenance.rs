@@ -203,7 +203,7 @@ fn started_drain_ignores_later_shortfall() {
     for previous in [draining(), HostMaintenanceStatus::default()] {
         let plan = planned(&request(), &observed, &previous);
         assert_eq!(status(&plan).phase, Some(Phase::Draining));
-        assert!(plan.actions.is_empty());
+        assert_eq!(plan.actions, []);
     }
 }
 

@@ -185,8 +185,7 @@ fn recreated_pool_does_not_reuse_names() {
     run_until(&mut world, recorded_two);
     let pool = world
         .cluster()
-        .map(|cluster| cluster.spec.workers.clone())
-        .unwrap_or_default();
+        .map_or_default(|cluster| cluster.spec.workers.clone());
     world.edit(|cluster| cluster.spec.workers.clear());
     world.reconcile(ReconcileFault::None);
     world.edit(|cluster| cluster.spec.workers = pool);

@@ -8,9 +8,9 @@ use crate::error::Class;
 /// Delay after the first transient failure, before jitter.
 pub(crate) const BASE: Duration = Duration::from_secs(1);
 /// Maximum delay after transient failures.
-pub(crate) const CAP: Duration = Duration::from_secs(5 * 60);
+pub(crate) const CAP: Duration = Duration::from_mins(5);
 /// Delay after a [`Class::Bug`] error, which only a new release can fix.
-pub(crate) const BUG: Duration = Duration::from_secs(10 * 60);
+pub(crate) const BUG: Duration = Duration::from_mins(10);
 
 /// Returns a fraction in `[0, 1)` that spreads retries of many objects over time.
 pub(crate) type Jitter = fn() -> f64;

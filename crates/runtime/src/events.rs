@@ -20,7 +20,7 @@ use crate::clock::{Instant, monotonic};
 pub const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long kube's recorder remembers an event.
-const SERIES_TTL: Duration = Duration::from_secs(6 * 60);
+const SERIES_TTL: Duration = Duration::from_mins(6);
 
 /// The API's limit for an Event's `note`.
 const MAX_NOTE_BYTES: usize = 1024;

@@ -58,7 +58,10 @@ mod tests {
     fn escaping_keeps_the_value_of_every_character() {
         let all: String = (char::MIN..=char::MAX).collect();
         let json = Value::from(all.as_str()).to_string();
-        assert!(serde_json::from_str::<String>(&from_json(&json)).unwrap() == all);
+        assert_eq!(
+            serde_json::from_str::<String>(&from_json(&json)).unwrap(),
+            all
+        );
     }
 
     #[test]

@@ -43,7 +43,7 @@ pub async fn install_chart(env: &TestEnv, chart: &str, flags: &[&str]) -> anyhow
     arguments.push("--force-conflicts");
     arguments.extend(["--create-namespace", "--namespace", SYSTEM, RELEASE, chart]);
     arguments.extend(flags);
-    let local = env.infra().map(chart_flags).unwrap_or_default();
+    let local = env.infra().map_or_default(chart_flags);
     arguments.extend(local.iter().map(String::as_str));
     // Guests on fake hosts have no registry. The released chart lacks this value.
     if env

@@ -36,7 +36,7 @@ use crate::suite::Scenario;
 use crate::wait::until;
 
 /// Timeout of one step under software emulation.
-const STEP_TIMEOUT: Duration = Duration::from_secs(900);
+const STEP_TIMEOUT: Duration = Duration::from_mins(15);
 /// Frequent polling would take CPU time from the emulator.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 

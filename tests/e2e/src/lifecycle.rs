@@ -32,7 +32,7 @@ use crate::wait::until;
 pub(crate) const LIFE: &str = "life";
 
 /// Timeout for a spec change to complete. An upgrade replaces up to six machines in turn.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(900);
+const CHANGE_TIMEOUT: Duration = Duration::from_mins(15);
 
 /// The scenarios, in order.
 pub fn scenarios() -> Vec<Scenario> {

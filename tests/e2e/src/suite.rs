@@ -171,7 +171,7 @@ pub fn last_segment(path: &'static str) -> &'static str {
 /// Timeout of one scenario.
 const TIMEOUT: Duration = Duration::from_secs(600);
 /// Timeout of one scenario with `--full`.
-const FULL_TIMEOUT: Duration = Duration::from_secs(1_200);
+const FULL_TIMEOUT: Duration = Duration::from_mins(20);
 
 /// The groups with the scenarios that `names` (GROUP or GROUP/SCENARIO) select; no name selects all
 /// groups. A long scenario is selected only by `full` or by its own name.

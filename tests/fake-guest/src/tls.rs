@@ -113,27 +113,25 @@ fn issue(
 }
 
 /// Returns the configuration with which a machine downloads a snapshot.
+#[expect(deprecated, reason = "so is every way to use ring in rustls 0.23")]
 pub fn client(boot: &FirstBoot) -> anyhow::Result<ClientConfig> {
     let ((chain, key), roots) = issue(boot, "etcd/", &[SubjectAltName::Dns(boot.name.clone())])?;
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    Ok(ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
+    Ok(ClientConfig::builder()
         .with_root_certificates(roots)
         .with_client_auth_cert(chain, key)?)
 }
 
+#[expect(deprecated, reason = "so is every way to use ring in rustls 0.23")]
 fn verifier(roots: RootCertStore) -> anyhow::Result<Arc<dyn ClientCertVerifier>> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    Ok(WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build()?)
+    Ok(WebPkiClientVerifier::builder(Arc::new(roots)).build()?)
 }
 
+#[expect(deprecated, reason = "so is every way to use ring in rustls 0.23")]
 fn config(
     (chain, key): Identity,
     clients: Arc<dyn ClientCertVerifier>,
 ) -> anyhow::Result<Arc<ServerConfig>> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
+    let config = ServerConfig::builder()
         .with_client_cert_verifier(clients)
         .with_single_cert(chain, key)?;
     Ok(Arc::new(config))

@@ -21,7 +21,6 @@ const CONTROL_PLANE_IP: Ipv4Addr = Ipv4Addr::new(10, 244, 0, 10);
 const WORKER_IP: Ipv4Addr = Ipv4Addr::new(10, 244, 0, 11);
 const TOKEN: &str = "abcdef.0123456789abcdef";
 
-#[expect(clippy::unwrap_used, reason = "a test fixture")]
 static CA: LazyLock<CertificateAuthority> = LazyLock::new(|| {
     let validity = Validity::starting(1_800_000_000, CA_LIFETIME);
     CertificateAuthority::generate(CaKind::Kubernetes, validity).unwrap()

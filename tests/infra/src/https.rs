@@ -19,15 +19,14 @@ use tokio_rustls::TlsAcceptor;
 pub use crate::pki::{Ca, Leaf};
 
 /// Serves until dropped. `handler` receives the path and body, and returns `None` for a 404.
+#[expect(deprecated, reason = "so is every way to use ring in rustls 0.23")]
 pub async fn serve<H, F>(listener: TcpListener, leaf: Leaf, handler: H) -> anyhow::Result<()>
 where
     H: Fn(String, Value) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Option<Value>> + Send + 'static,
 {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
     let chain = vec![CertificateDer::from_pem_file(&leaf.certificate)?];
-    let config = ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
+    let config = ServerConfig::builder()
         .with_no_client_auth()
         .with_single_cert(chain, PrivateKeyDer::from_pem_file(&leaf.key)?)?;
     let acceptor = TlsAcceptor::from(Arc::new(config));

@@ -345,9 +345,7 @@ fn bridge_port_script(port: &str) -> String {
 }
 
 fn eth0_script(address: Ipv4Addr, mac: Option<&str>) -> String {
-    let mac = mac
-        .map(|mac| format!("link set eth0 address {mac}\n"))
-        .unwrap_or_default();
+    let mac = mac.map_or_default(|mac| format!("link set eth0 address {mac}\n"));
     format!(
         "link set lo up
 {mac}addr add {address}/32 dev eth0

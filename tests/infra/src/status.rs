@@ -106,8 +106,7 @@ impl StatusReport {
                 },
                 vm.console
                     .as_ref()
-                    .map(|file| file.display().to_string())
-                    .unwrap_or_default(),
+                    .map_or_default(|file| file.display().to_string()),
             ]
         }));
         lines

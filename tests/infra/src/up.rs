@@ -35,7 +35,7 @@ use crate::{disk_space, host_packages, node_image, static_binary, tools};
 /// File name of the runner, which is built with this crate.
 pub const RUNNER: &str = "guestcluster-infra";
 
-const START_TIMEOUT: Duration = Duration::from_secs(20 * 60);
+const START_TIMEOUT: Duration = Duration::from_mins(20);
 
 /// Options for [`up`].
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -160,7 +160,7 @@ async fn cleans_up_after_killed_runner() {
     );
 
     let removed = clean_up("mt-kill").await.unwrap();
-    assert!(!removed.is_empty());
+    assert_ne!(removed, [""; 0]);
     assert_eq!(support::leftovers("mt-kill"), Vec::<String>::new());
     assert_eq!(
         clean_up("mt-kill").await.unwrap(),

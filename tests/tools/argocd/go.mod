@@ -1,6 +1,6 @@
 module guestcluster.dev/tests/tools/argocd
 
-go 1.26.0
+go 1.27.0
 
 require (
 	// The controller does not compile in the module of v3.2.12.

@@ -1,6 +1,6 @@
 module guestcluster.dev/tests/tools/capk
 
-go 1.26.0
+go 1.27.0
 
 tool sigs.k8s.io/cluster-api-provider-kubevirt
 

@@ -1,6 +1,6 @@
 module guestcluster.dev/tests/tools/cluster-api
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	sigs.k8s.io/cluster-api/bootstrap/kubeadm

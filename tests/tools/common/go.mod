@@ -2,7 +2,7 @@
 // gRPC and the API types are compiled once. No published image has them. Update with `go mod tidy -e`.
 module guestcluster.dev/tests/tools/common
 
-go 1.26.6
+go 1.27.0
 
 tool (
 	github.com/containerd/containerd/v2/cmd/containerd

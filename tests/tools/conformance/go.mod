@@ -1,7 +1,7 @@
 // Kubernetes' e2e suite, its runner and the programs of its test images.
 module guestcluster.dev/tests/tools/conformance
 
-go 1.26.2
+go 1.27.0
 
 require k8s.io/kubernetes v1.36.3
 

@@ -1,6 +1,6 @@
 module guestcluster.dev/tests/tools/coredns-next
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/coredns/coredns
 

@@ -1,7 +1,7 @@
 // The CSI sidecars. node-driver-registrar's releases are not valid Go module versions, so it is pinned to a commit.
 module guestcluster.dev/tests/tools/csi
 
-go 1.26.2
+go 1.27.0
 
 tool (
 	github.com/kubernetes-csi/external-attacher/v4/cmd/csi-attacher

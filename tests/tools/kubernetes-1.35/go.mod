@@ -1,6 +1,6 @@
 module guestcluster.dev/tests/tools/kubernetes-1.35
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	k8s.io/kubernetes/cmd/kube-apiserver

@@ -2,7 +2,7 @@
 // so client-go and the API types are compiled once.
 module guestcluster.dev/tests/tools/kubernetes
 
-go 1.26.2
+go 1.27.0
 
 tool (
 	github.com/flannel-io/flannel

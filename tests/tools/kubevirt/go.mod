@@ -2,7 +2,7 @@
 // Update with `go mod tidy -e`: virt-launcher is built without libnbd, whose module is not available everywhere.
 module guestcluster.dev/tests/tools/kubevirt
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	kubevirt.io/kubevirt/cmd/virt-api

@@ -1,6 +1,6 @@
 module guestcluster.dev/tests/tools/metallb
 
-go 1.26.2
+go 1.27.0
 
 require (
 	cel.dev/expr v0.25.2 // indirect

@@ -1,7 +1,7 @@
 // metrics-server, for the built-in add-on.
 module guestcluster.dev/tests/tools/metrics-server
 
-go 1.26.2
+go 1.27.0
 
 tool sigs.k8s.io/metrics-server/cmd/metrics-server
 

@@ -2,7 +2,7 @@
 // so that Go reuses its compiled packages.
 module guestcluster.dev/tests/tools/network-policies
 
-go 1.26.6
+go 1.27.0
 
 tool sigs.k8s.io/kube-network-policies/cmd
 

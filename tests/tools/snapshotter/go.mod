@@ -1,7 +1,7 @@
 // The snapshot controller, its CSI sidecar and their CRDs.
 module guestcluster.dev/tests/tools/snapshotter
 
-go 1.26.2
+go 1.27.0
 
 tool (
 	github.com/kubernetes-csi/external-snapshotter/v8/cmd/csi-snapshotter

@@ -8,7 +8,7 @@ use std::process::Command;
 pub const CACHE_VARIABLE: &str = "GUESTCLUSTER_CACHE";
 
 /// The oldest Go release that the modules in `tests/tools` accept.
-pub const MIN_GO_VERSION: (u32, u32, u32) = (1, 26, 6);
+pub const MIN_GO_VERSION: (u32, u32, u32) = (1, 27, 0);
 
 /// Returns `$GUESTCLUSTER_CACHE`, or `~/.cache/guestcluster` by default.
 pub fn cache_dir() -> Option<PathBuf> {

@@ -171,7 +171,10 @@ mod tests {
         let no_metrics = case("up{}", "A", false);
         assert_eq!(untested(&alerts, &[]).len(), 2);
         assert_eq!(untested(&alerts, &[fires.clone(), no_metrics]).len(), 1);
-        assert!(untested(&alerts, &[fires, case("m{}", "A", false)]).is_empty());
+        assert_eq!(
+            untested(&alerts, &[fires, case("m{}", "A", false)]),
+            [""; 0]
+        );
     }
 
     #[test]
@@ -184,7 +187,7 @@ mod tests {
                 "alert A has no annotations/description",
             ]
         );
-        assert!(undocumented(&[&alert], "| `A` | means |").is_empty());
+        assert_eq!(undocumented(&[&alert], "| `A` | means |"), [""; 0]);
         assert_eq!(undocumented(&[&alert], "An A").len(), 1);
     }
 }

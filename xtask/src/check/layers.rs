@@ -275,7 +275,7 @@ mod tests {
             "guestcluster-planner",
             &[("guestcluster-api", None), ("serde", None)],
         );
-        assert!(violations(&planner).is_empty());
+        assert_eq!(violations(&planner), [""; 0]);
     }
 
     #[test]
@@ -293,7 +293,7 @@ mod tests {
             "guestcluster-runtime",
             &[("guestcluster-simulator", Some("dev"))],
         );
-        assert!(violations(&tested).is_empty());
+        assert_eq!(violations(&tested), [""; 0]);
         let shipped = package("guestcluster-runtime", &[("guestcluster-simulator", None)]);
         assert_eq!(violations(&shipped).len(), 1);
     }

@@ -212,8 +212,7 @@ fn type_of(schema: &Value) -> String {
     let limit = |keyword: &str| {
         schema
             .get(keyword)
-            .map(|max| format!(" (≤{max})"))
-            .unwrap_or_default()
+            .map_or_default(|max| format!(" (≤{max})"))
     };
     if schema["x-kubernetes-int-or-string"] == true {
         return format!("integer or string{}", limit("maxLength"));

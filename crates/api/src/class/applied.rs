@@ -145,7 +145,7 @@ impl GuestCluster {
 
     /// Returns the recorded defaults.
     pub fn defaults(&self) -> Defaults {
-        self.status.as_ref().map(Defaults::of).unwrap_or_default()
+        self.status.as_ref().map_or_default(Defaults::of)
     }
 
     /// Returns the spec merged with its class and defaults, or `None` until the operator has accepted one.

@@ -21,7 +21,7 @@ use crate::transport::{Body, root_cause, s3_client};
 
 /// S3 needs 5 MiB or more, and allows 10,000 parts.
 const PART_BYTES: usize = 8 << 20;
-const SIGNATURE_LIFETIME: Duration = Duration::from_secs(900);
+const SIGNATURE_LIFETIME: Duration = Duration::from_mins(15);
 const RETRY_SECONDS: [u64; 3] = [1, 2, 4];
 const CONTENT_MD5: &str = "content-md5";
 
@@ -303,7 +303,11 @@ impl Upload for Multipart<'_> {
         let etags = self.etags.iter().map(String::as_str);
         let action =
             bucket.complete_multipart_upload(Some(credentials), &self.key, &self.id, etags);
-        let response = self.s3.text(&action, &action.clone().body().into())?;
+        let body = action
+            .clone()
+            .body()
+            .map_err(failed("list the parts of the S3 upload"))?;
+        let response = self.s3.text(&action, &body.into())?;
         // S3 sends the status before it assembles the parts, so a failure can come with 200.
         if !response.contains("<CompleteMultipartUploadResult") {
             let failure = Failure::of_response(StatusCode::OK, &response);

@@ -159,7 +159,7 @@ fn s3_faults_are_explained_and_lose_nothing() {
     let open = || open_store(&destination, server.dir()).unwrap();
     let store = open();
     let good = save(&etcd, &store, GOOD).unwrap();
-    assert!(store.list("n/other").unwrap().is_empty());
+    assert_eq!(store.list("n/other").unwrap(), []);
 
     let (parts, mut read) = (noise(17 << 20), Vec::new());
     store.put(NEXT, |file| Ok(file.write_all(&parts)?)).unwrap();

@@ -10,6 +10,7 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
 const SCRIPT: &str = include_str!("../../src/scripts/wait-for-api.sh");
 
+#[expect(deprecated, reason = "so is every way to use ring in rustls 0.23")]
 fn tls() -> Arc<ServerConfig> {
     let pair = rcgen::generate_simple_self_signed([]).unwrap();
     let config = ServerConfig::builder()

@@ -72,8 +72,7 @@ impl NPlusOne {
         let verb = |passes| if passes { "passes" } else { "fails" };
         let today = self
             .before
-            .map(|before| format!(" ({} today)", verb(before)))
-            .unwrap_or_default();
+            .map_or_default(|before| format!(" ({} today)", verb(before)));
         let mut lines = Vec::from_iter(self.message.clone());
         lines.insert(
             0,
@@ -193,11 +192,7 @@ impl Report {
             section("Usable workers", self.workers_line().as_slice()),
             section(
                 "N+1",
-                &self
-                    .n_plus_one
-                    .as_ref()
-                    .map(NPlusOne::lines)
-                    .unwrap_or_default(),
+                &self.n_plus_one.as_ref().map_or_default(NPlusOne::lines),
             ),
             section("Notes", &self.notes),
         ]

@@ -122,8 +122,7 @@ async fn dry_runs_and_refusals_write_nothing() {
             Box::pin(command.run())
                 .await
                 .err()
-                .map(|e| e.to_string())
-                .unwrap_or_default(),
+                .map_or_default(|e| e.to_string()),
             error
         );
         assert!(

@@ -251,7 +251,7 @@ impl Observed {
     /// Returns all known objects of a kind in the namespace.
     pub fn all(&self, kind: Kind) -> &[Value] {
         let read = self.objects.get(&kind).and_then(Probe::known);
-        read.map(Vec::as_slice).unwrap_or_default()
+        read.map_or_default(Vec::as_slice)
     }
 
     /// Finds an object by kind and name.

@@ -22,7 +22,7 @@ pub(crate) fn parsed<T: DeserializeOwned + Default>(document: &Value, path: &str
 
 pub(crate) fn list<'a>(document: &'a Value, path: &str) -> &'a [Value] {
     let found = document.pointer(path).and_then(Value::as_array);
-    found.map(Vec::as_slice).unwrap_or_default()
+    found.map_or_default(Vec::as_slice)
 }
 
 /// Parses seconds from a number or a duration such as `600s`.
@@ -39,10 +39,7 @@ pub(super) fn seconds(value: Option<&Value>) -> i32 {
 
 /// Removes and returns the field at a path; null if there is none.
 pub(super) fn remove(document: &mut Value, path: &str) -> Value {
-    document
-        .pointer_mut(path)
-        .map(Value::take)
-        .unwrap_or_default()
+    document.pointer_mut(path).map_or_default(Value::take)
 }
 
 pub(super) fn list_mut<'a>(

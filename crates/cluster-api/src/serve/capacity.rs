@@ -8,7 +8,7 @@ use serde_json::Value;
 /// autoscaler would trust a guess.
 pub fn of_machine(spec: &Value) -> BTreeMap<String, String> {
     let domain = spec.pointer("/template/spec/domain");
-    domain.map(of_domain).unwrap_or_default()
+    domain.map_or_default(of_domain)
 }
 
 /// Returns `cpu` and `memory` for a domain. The CPU topology (missing factors count as 1) and guest

@@ -203,7 +203,7 @@ fn check_prerequisites(observed: &Observed, machine: &Machine) -> Result<(), Ver
         ));
     }
     let status = observed.cluster.as_ref().and_then(|c| c.status.as_ref());
-    let initialization = status.map(|s| s.initialization.clone()).unwrap_or_default();
+    let initialization = status.map_or_default(|s| s.initialization.clone());
     if !initialization.infrastructure_provisioned {
         return info(
             "WaitingForClusterInfrastructure",

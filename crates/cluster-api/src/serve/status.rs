@@ -68,7 +68,7 @@ pub fn is_progress<S: Serialize>(before: Option<&S>, after: &S) -> bool {
         // An unserializable status could not be written either.
         let status = serde_json::to_value(status).unwrap_or_default();
         let conditions = status["conditions"].as_array();
-        let conditions = conditions.map(Vec::as_slice).unwrap_or_default();
+        let conditions = conditions.map_or_default(Vec::as_slice);
         (
             status["ready"] == true,
             status["initialization"]["provisioned"] == true,

@@ -33,7 +33,7 @@ fn exports_all_cas_only_on_request() {
     let mut guest = cluster(&full());
     guest.status = Some(guestcluster_api::status::GuestClusterStatus::default());
     let without = exported(&guest, ApiVersion::V1Beta2);
-    assert!(without.secrets.is_empty());
+    assert_eq!(without.secrets, []);
     assert!(
         without
             .unmapped
@@ -74,7 +74,7 @@ fn admin_group_is_bound_only_with_the_cas_and_never_imported() {
         let with = export(&guest, &with_cas(&CAS.map(secret))).unwrap();
         let without = exported(&guest, ApiVersion::V1Beta2);
         assert_eq!(kinds_naming(&with, group), ["KubeadmControlPlane"]);
-        assert!(kinds_naming(&without, group).is_empty());
+        assert_eq!(kinds_naming(&without, group), [""; 0]);
         let [with, without] = [with, without].map(|export| import(&export.objects).unwrap());
         assert_eq!(with.cluster.spec, without.cluster.spec);
         assert_eq!(with.unread, without.unread);
@@ -88,6 +88,6 @@ fn other_groups_are_not_bound() {
         let status = json!({ "credentials": { "adminGroup": group } });
         guest.status = serde_json::from_value(status).unwrap();
         let export = export(&guest, &with_cas(&CAS.map(secret))).unwrap();
-        assert!(kinds_naming(&export, "clusterrolebinding").is_empty());
+        assert_eq!(kinds_naming(&export, "clusterrolebinding"), [""; 0]);
     }
 }

@@ -43,7 +43,7 @@ fn tenant_cannot_hold_forced_worker() {
         hold(&mut world);
         force(&mut world, "c-w-1");
         world.observed.forced.clear();
-        assert!(stopped(&mut world).is_empty());
+        assert_eq!(stopped(&mut world), [""; 0]);
         force(&mut world, "c-w-1");
         assert_eq!(stopped(&mut world), ["c-w-1"]);
     }
@@ -67,6 +67,6 @@ fn forced_drain_keeps_member_that_etcd_may_need() {
     let on_pod_network = |members| World::settled(Schema::V1Beta1, members, 0);
     for mut world in [unreachable, degraded, on_pod_network(1), on_pod_network(3)] {
         force(&mut world, "c-cp-1");
-        assert!(stopped(&mut world).is_empty());
+        assert_eq!(stopped(&mut world), [""; 0]);
     }
 }

@@ -134,7 +134,7 @@ impl World {
                 let address = service.spec.cluster_ip.take();
                 service.spec.cluster_ip = address.or_else(|| Some("10.96.0.9".to_owned()));
                 service.metadata.resource_version = Some("1".to_owned());
-                service.status = before.map(|before| before.status).unwrap_or_default();
+                service.status = before.map_or_default(|before| before.status);
                 self.observed.service = Some(service);
             }
             Action::DeleteService(_) => self.observed.service = None,

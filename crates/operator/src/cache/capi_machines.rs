@@ -117,7 +117,7 @@ impl CapiMachines {
             EvictionStatus::Blocked("its Cluster or its KubevirtMachine is paused".to_owned())
         } else {
             let status = machine.object.status.as_ref();
-            status.map(serve::eviction_status).unwrap_or_default()
+            status.map_or_default(serve::eviction_status)
         };
         Some(MachineView {
             vm: caches.vms.get(&key),

@@ -336,7 +336,7 @@ mod tests {
     fn empty_slice_has_no_addresses() {
         for endpoints in [json!(null), json!([])] {
             let observed = slice(&object(json!({ "metadata": {}, "endpoints": endpoints })));
-            assert!(observed.addresses.is_empty());
+            assert_eq!(observed.addresses, [""; 0]);
         }
     }
 

@@ -48,7 +48,7 @@ use crate::writes::status::StatusWriter;
 /// Shorter than the minute between reconciles.
 const STORAGE_MAX_AGE: Duration = Duration::from_secs(20);
 /// Nearly every guest has built-in storage, and nobody edits it.
-const BUILT_IN_MAX_AGE: Duration = Duration::from_secs(15 * 60);
+const BUILT_IN_MAX_AGE: Duration = Duration::from_mins(15);
 
 /// What the controller borrows from the operator.
 pub(crate) struct Context<'a> {

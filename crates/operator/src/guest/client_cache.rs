@@ -287,6 +287,7 @@ fn is_remote(address: &SocketAddr) -> bool {
     !(is_link_local || ip.is_loopback() || ip.is_unspecified())
 }
 
+#[expect(deprecated, reason = "so is every way to use ring in rustls 0.23")]
 async fn handshake(
     target: &ClientKey,
     root: Vec<u8>,

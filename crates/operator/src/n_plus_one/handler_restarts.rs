@@ -12,7 +12,7 @@ use tokio::time::Instant;
 const SCHEDULABLE: &str = "kubevirt.io/schedulable";
 const DEVICES: &str = "devices.kubevirt.io/";
 /// A restart takes about half a minute.
-const GRACE_PERIOD: Duration = Duration::from_secs(2 * 60);
+const GRACE_PERIOD: Duration = Duration::from_mins(2);
 
 /// What each host's virt-handler last provided.
 #[derive(Debug, Default)]

@@ -149,7 +149,7 @@ pub(crate) fn version_mismatch(
     installed: &str,
 ) -> String {
     let own = desired.pool(pool).and_then(|pool| pool.image.as_ref());
-    let parent = own.map(|_| format!("workers[{pool}].")).unwrap_or_default();
+    let parent = own.map_or_default(|_| format!("workers[{pool}]."));
     format!(
         "The image of {machine} contains Kubernetes {installed}, but spec.version is {}: change \
          spec.{parent}image or spec.version",

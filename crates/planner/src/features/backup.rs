@@ -165,11 +165,7 @@ fn on_hold(cluster: &ResolvedGuest) -> Option<String> {
 }
 
 fn phase(backup: &GuestClusterBackup) -> BackupPhase {
-    backup
-        .status
-        .as_ref()
-        .map(|status| status.phase)
-        .unwrap_or_default()
+    backup.status.as_ref().map_or_default(|status| status.phase)
 }
 
 fn set_status(

@@ -118,9 +118,7 @@ impl Simulation<'_> {
             caps: self.caps,
         });
         let outcome = what_if.without(drained);
-        outcome
-            .map(|outcome| read(&what_if, outcome))
-            .unwrap_or_default()
+        outcome.map_or_default(|outcome| read(&what_if, outcome))
     }
 
     /// Machines that are already down get capacity before those that still run.

@@ -276,9 +276,7 @@ impl Admission<'_> {
         let live = name
             .or(self.kept)
             .and_then(|name| observed.services.get(name));
-        let addresses = live
-            .map(|live| live.load_balancer.clone())
-            .unwrap_or_default();
+        let addresses = live.map_or_default(|live| live.load_balancer.clone());
         let (reason, mut message) = match &self.mirror {
             Err(refusal) if self.kept.is_some() => (
                 Reason::LoadBalancerRefused,

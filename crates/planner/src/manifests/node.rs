@@ -145,7 +145,7 @@ fn api_server(desired: &Desired) -> ApiServerOptions {
             webhook.url = desired.expand_url(&webhook.url);
             webhook
         }),
-        oidc_args: oidc.cloned().map(oidc_args).unwrap_or_default(),
+        oidc_args: oidc.cloned().map_or_default(oidc_args),
         oidc_ca: oidc.and_then(|oidc| oidc.ca.clone()),
         encryption_at_rest: control_plane.encrypts(),
         encryption_key: None,

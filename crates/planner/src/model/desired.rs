@@ -225,9 +225,7 @@ fn certificate_validity(spec: &GuestClusterSpec, errors: &mut Vec<String>) -> Si
 
 fn template_aliases(cluster: &ResolvedGuest) -> BTreeMap<String, String> {
     let status = cluster.status.as_ref();
-    status
-        .map(|status| status.template_aliases.clone())
-        .unwrap_or_default()
+    status.map_or_default(|status| status.template_aliases.clone())
 }
 
 /// Validation errors of a spec.

@@ -77,7 +77,7 @@ impl Keys {
             Ordering::Less => None,
             Ordering::Equal => Some(to.step),
             Ordering::Greater if to.step == RotationStep::Drop => Some(to.step),
-            Ordering::Greater => Some(RotationStep::Sign).filter(|_| self.signing == new),
+            Ordering::Greater => (self.signing == new).then_some(RotationStep::Sign),
         });
         if (self.signing == new) != (step >= Some(RotationStep::Sign)) {
             let swapped = Self {

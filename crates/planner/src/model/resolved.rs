@@ -154,7 +154,7 @@ impl ResolvedGuest {
 
     /// Returns the recorded defaults.
     pub fn defaults(&self) -> Defaults {
-        self.status.as_ref().map(Defaults::of).unwrap_or_default()
+        self.status.as_ref().map_or_default(Defaults::of)
     }
 
     /// Returns the entries of `status.defaults` whose fields neither the spec nor its class sets.

@@ -128,7 +128,7 @@ fn forced_member_needs_etcd_but_no_guest_api() {
         "{actions:?}"
     );
     observed.etcd_maintenance.running = true;
-    assert!(world.dry_run_with(&observed).0.actions.is_empty());
+    assert_eq!(world.dry_run_with(&observed).0.actions, []);
     world.step(Step::DisconnectGuest);
     run(&mut world);
     assert!(!is_empty(&world, &host), "{}", world.log());

@@ -98,7 +98,7 @@ fn enforce_blocks_creation_on_zone_shortfall() {
     });
     let mut few = in_zones(enforced.clone().build(), 4);
     few.run_until(20, |_, _| false);
-    assert!(few.status().control_plane.machines.is_empty());
+    assert_eq!(few.status().control_plane.machines, []);
     let (plan, _) = few.dry_run();
     let reported = |blocker: &guestcluster_planner::model::action::Blocker| {
         let lost = blocker.message.contains("If zone zone-0 fails");
@@ -124,7 +124,7 @@ fn restart_keeps_capacity_status() {
 fn enforce_blocks_creation() {
     let mut refused = with_analysis(with_policy(CapacityPolicy::Enforce), 3);
     refused.run_until(20, |_, _| false);
-    assert!(refused.status().control_plane.machines.is_empty());
+    assert_eq!(refused.status().control_plane.machines, []);
     assert_plan!("enforce_refuses_a_guest", refused);
 }
 

@@ -212,5 +212,5 @@ fn refused_restore_creates_nothing() {
             .iter()
             .any(|c| c.reason == "RestoreFailed" && c.message.contains("is not allowed"))
     });
-    assert!(world.running().is_empty());
+    assert_eq!(world.running(), [""; 0]);
 }

@@ -102,8 +102,7 @@ impl Site {
         stored["status"] = json!(guest_status(&guest.clone().into(), next.clone(), start()));
         *guest = from_value(stored).unwrap();
         next.and_then(|next| next.rejection)
-            .map(|rejection| rejection.message)
-            .unwrap_or_default()
+            .map_or_default(|rejection| rejection.message)
     }
 
     pub fn create(&self, name: &str) -> GuestCluster {

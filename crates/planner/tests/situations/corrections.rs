@@ -26,7 +26,10 @@ fn endpoint(fields: &Value) -> Value {
 fn without_machines(patch: &Value) -> World {
     let mut world = world(guest(patch));
     let hosts = std::mem::take(&mut world.infra_mut().hosts);
-    assert!(run(&mut world, "VirtualMachine").is_empty());
+    assert_eq!(
+        run(&mut world, "VirtualMachine"),
+        [] as [serde_json::Value; 0]
+    );
     assert_eq!(world.status().control_plane.machines, []);
     world.infra_mut().hosts = hosts;
     world

@@ -122,7 +122,10 @@ fn policy_outlasts_the_machines() {
 fn new_guest_waits_for_its_policy() {
     let mut taken = world(guest(&json!({})));
     taken.take_name("prod-isolation", "nobody");
-    assert!(run(&mut taken, "VirtualMachine").is_empty());
+    assert_eq!(
+        run(&mut taken, "VirtualMachine"),
+        [] as [serde_json::Value; 0]
+    );
     assert_has(&condition(&taken.dry_run().1, "Stalled"), "prod-isolation");
 
     let boots = |action: &Action| matches!(action, Action::WriteUserData(_));

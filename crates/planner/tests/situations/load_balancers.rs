@@ -228,7 +228,7 @@ fn disabling_clears_the_status_unless_paused() {
         assert_eq!(world.services_mut()[0].status.is_some(), paused);
         assert_eq!(addresses(&world).len(), usize::from(paused));
     }
-    assert!(backends(&world).is_empty());
+    assert_eq!(backends(&world), [""; 0]);
 }
 
 #[test]

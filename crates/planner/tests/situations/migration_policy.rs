@@ -72,7 +72,7 @@ fn tolerates_missing_migration_policy_crd() {
         let migration = &mut cluster.spec.maintenance.migration;
         migration.bandwidth_per_migration = Some("256Mi".to_owned());
     });
-    assert!(world.dry_run().0.actions.is_empty());
+    assert_eq!(world.dry_run().0.actions, []);
     assert!(migratable_message(&world).contains("has no effect"));
 }
 

@@ -68,7 +68,7 @@ fn orphans_after_garbage_collector_has_finished() {
     assert_eq!(with(Probe::Known(true)), RELEASE);
     // Four VMs, and the objects of the CSI controller.
     assert_eq!(with(Probe::Known(false)), ["Delete"; 8]);
-    assert!(with(Probe::Unreachable("timed out".to_owned())).is_empty());
+    assert_eq!(with(Probe::Unreachable("timed out".to_owned())), [""; 0]);
     let mut without_cas = without_owners(&world);
     without_cas.secrets.clear();
     assert_eq!(kinds(&world, &without_cas), ["RemoveFinalizer"]);
@@ -165,5 +165,5 @@ fn classed_guest_records_its_immutable_fields_once() {
     });
     assert_eq!(kinds(&world, &world.observe()), ["Annotate"; 2]);
     world.reconcile(guestcluster_simulator::world::ReconcileFault::None);
-    assert!(kinds(&world, &world.observe()).is_empty());
+    assert_eq!(kinds(&world, &world.observe()), [""; 0]);
 }

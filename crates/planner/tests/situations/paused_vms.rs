@@ -103,7 +103,7 @@ fn a_bootstrap_gets_the_time_that_kubeadm_needs(
     let vmi = observed.vmis.entry("prod-cp-1".to_owned()).or_default();
     vmi.scheduled_at = vmi
         .scheduled_at
-        .map(|placed| placed - std::time::Duration::from_secs(40 * 60));
+        .map(|placed| placed - std::time::Duration::from_mins(40));
     vmi.pause = pause;
     assert_eq!(
         world.dry_run_with(&observed).1.control_plane.machines[0].phase,

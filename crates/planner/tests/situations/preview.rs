@@ -241,7 +241,7 @@ fn predicts_lost_disks_and_fewest_workers(#[case] fewest: u8, #[case] edit: Edit
         world.advance(1);
     }
     disks.retain(|disk| disk.ends_with("-data-x") && world.was_removed(disk));
-    assert!(!disks.is_empty());
+    assert_ne!(disks, [""; 0]);
     assert_eq!(usable, usize::from(fewest));
     for preview in previews {
         assert_eq!(preview.data_disks, disks);
@@ -257,6 +257,6 @@ fn renamed_pool_that_cannot_start_costs_no_worker() {
     let [preview, _] = apply(&mut settled(guest()), |spec| {
         (spec.workers[1].name, spec.workers[1].machine.memory) = ("c".into(), "2Ti".into());
     });
-    assert!(!preview.blockers.is_empty());
+    assert_ne!(preview.blockers, [""; 0]);
     assert_eq!(preview.usable_workers.fewest, 6);
 }

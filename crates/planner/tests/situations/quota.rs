@@ -106,6 +106,9 @@ fn restarts_a_machine_without_quota_for_a_second_pod() {
     let host = |world: &World| world.observe().vmis["prod-cp-1"].host.clone().unwrap();
     let drained = host(&world);
     world.start_maintenance(&drained, CapacityPolicy::Warn);
-    assert!(run(&mut world, "VirtualMachineInstanceMigration").is_empty());
+    assert_eq!(
+        run(&mut world, "VirtualMachineInstanceMigration"),
+        [] as [serde_json::Value; 0]
+    );
     assert_ne!(host(&world), drained);
 }

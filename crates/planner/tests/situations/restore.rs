@@ -196,7 +196,7 @@ fn new_guest_is_restored_or_not_created() {
         request.cluster_uid = Some("earlier".to_owned());
     });
     assert_reports(&mut world, "spec.restore.clusterUID");
-    assert!(world.running().is_empty());
+    assert_eq!(world.running(), [""; 0]);
     world.request_restore(None);
     edit_request(&mut world, |request| request.last_ordinal = 3);
     finish(

@@ -33,7 +33,7 @@ fn complaint(world: &mut World) -> String {
     assert_eq!(world.violations(), [""; 0]);
     let mut conditions = world.status().conditions.into_iter();
     let found = conditions.find(|c| c.type_ == "Accepted" && c.reason == "SettingsMissing");
-    found.map(|c| c.message).unwrap_or_default()
+    found.map_or_default(|c| c.message)
 }
 
 fn consent(world: &mut World) {

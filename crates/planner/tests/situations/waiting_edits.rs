@@ -206,15 +206,7 @@ fn class_withdraws_access_while_its_rollout_is_held(
         guest.is_true(ConditionType::CredentialsUpToDate),
         last_removed == "security" || hold != "guest's window"
     );
-    assert!(
-        guest
-            .in_force()
-            .unwrap()
-            .running
-            .node
-            .ntp_servers
-            .is_empty()
-    );
+    assert_eq!(guest.in_force().unwrap().running.node.ntp_servers, [""; 0]);
 
     fleet.guests[0].step(CloseWindow(last_removed == "security"));
     fleet.rollout.spec.windows.clear();

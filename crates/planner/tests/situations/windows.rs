@@ -156,7 +156,7 @@ fn drains_scaling_and_revocation_do_not_wait() {
     for step in [Step::StartMaintenance(0, 1), Step::Revoke] {
         world.step(step);
     }
-    assert!(!stopped(&mut world, &before).is_empty());
+    assert_ne!(stopped(&mut world, &before), [""; 0]);
     assert!(before.keys().all(|name| world.has_node(name)));
     assert!(world.usable_workers() == 5 && world.accepts_only_current_kubeconfig());
 }
@@ -412,7 +412,7 @@ fn an_invalid_edit_does_not_outlast_a_take_back() {
     world.step(Step::Orphan);
     until(&mut world, |world| world.log().contains("created again"));
     world.edit(|cluster| cluster.spec.workers[1].node = from_value(json!({})).unwrap());
-    assert!(stopped(&mut world, &before).is_empty());
+    assert_eq!(stopped(&mut world, &before), [""; 0]);
     assert!(world.awaits_window() && world.is_ready(), "{}", world.log());
-    assert!(world.status().revision.unwrap().waiting.is_empty());
+    assert_eq!(world.status().revision.unwrap().waiting, [""; 0]);
 }

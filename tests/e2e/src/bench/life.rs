@@ -18,7 +18,7 @@ const NAMESPACE: &str = "bench-life";
 
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(300);
 /// Seven machines can saturate two cores, and each join then takes over a minute.
-const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(1200);
+const ROLLOUT_TIMEOUT: Duration = Duration::from_mins(20);
 
 /// Runs the benchmark and records the median of `rounds` samples.
 pub async fn run(env: &TestEnv, results: &mut Results, rounds: usize) -> anyhow::Result<()> {

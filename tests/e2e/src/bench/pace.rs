@@ -22,7 +22,7 @@ use limit::{Change, Pool};
 use timeline::Timeline;
 
 const NAME: &str = "pace";
-const TIMEOUT: Duration = Duration::from_secs(1800);
+const TIMEOUT: Duration = Duration::from_mins(30);
 
 /// Creates and upgrades a fake guest with this many workers. A small one is also restored.
 pub async fn run(env: &TestEnv, results: &mut Results, workers: usize) -> Result<()> {

@@ -14,7 +14,7 @@ pub(super) const CONTROL_PLANE: &str = "cluster.x-k8s.io/role=control-plane";
 /// The label with which a user marks a VM as failed.
 const TERMINAL: &str = "capk.cluster.x-k8s.io/vm-is-terminal=disk-broken";
 /// Cluster API takes about two minutes per machine on a busy host.
-const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(900);
+const ROLLOUT_TIMEOUT: Duration = Duration::from_mins(15);
 
 /// A VM marked as failed is replaced, and so is an etcd member whose IP changed. A worker moves off
 /// a drained host. An upgrade reaches every machine, and the control plane stays spread.

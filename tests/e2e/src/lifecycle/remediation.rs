@@ -16,7 +16,7 @@ use crate::wait::until;
 pub(crate) const FAST_REMEDIATION: &str = "--unhealthy-after=15s";
 
 /// Includes the backoff: consecutive remediations in a pool wait 2 and then 4 minutes.
-const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(240 + 180);
+const REPLACEMENT_TIMEOUT: Duration = Duration::from_mins(7);
 
 /// A worker that its storage has paused outlasts the remediation timeout, and resumes.
 pub async fn storage_error_replaces_nothing(env: &TestEnv) -> anyhow::Result<()> {

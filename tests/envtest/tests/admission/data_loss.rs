@@ -146,7 +146,7 @@ async fn risky_flags_get_the_warnings_of_plan(admin: &User) {
                 .unwrap()
                 .spec
         });
-        let old = Some(&old).filter(|_| before["status"]["initialised"] == true);
+        let old = (before["status"]["initialised"] == true).then_some(&old);
         let planned = guestcluster_api::risky_args::warnings(old, &new);
         assert_eq!(found.len(), planned.len(), "{row}: {found:?}");
         assert!(

@@ -110,7 +110,7 @@ async fn check(action: &ProbeAction, address: Ipv4Addr) -> anyhow::Result<()> {
             let request = request.body(Empty::<Bytes>::new())?;
             if *tls {
                 let name = ServerName::from(std::net::IpAddr::from(address));
-                let stream = connector()?.connect(name, stream).await?;
+                let stream = connector().connect(name, stream).await?;
                 get(stream, request).await
             } else {
                 get(stream, request).await
@@ -140,14 +140,15 @@ where
     Ok(())
 }
 
-fn connector() -> anyhow::Result<TlsConnector> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = rustls::ClientConfig::builder_with_provider(provider.clone())
-        .with_safe_default_protocol_versions()?
+#[expect(deprecated, reason = "so is every way to use ring in rustls 0.23")]
+fn connector() -> TlsConnector {
+    let builder = rustls::ClientConfig::builder();
+    let provider = builder.crypto_provider().clone();
+    let config = builder
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(AnyCertificate(provider)))
         .with_no_client_auth();
-    Ok(TlsConnector::from(Arc::new(config)))
+    TlsConnector::from(Arc::new(config))
 }
 
 /// Skips certificate verification, as the kubelet's probes do.

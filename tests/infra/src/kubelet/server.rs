@@ -39,17 +39,14 @@ pub struct ServerTls(Arc<ServerConfig>);
 
 impl ServerTls {
     /// Serves `leaf` and requires a client certificate signed by `ca`.
+    #[expect(deprecated, reason = "so is every way to use ring in rustls 0.23")]
     pub fn new(ca: &Ca, leaf: &Leaf) -> anyhow::Result<Self> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from(ca.der().to_vec()))?;
-        let clients =
-            WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone())
-                .build()?;
+        let clients = WebPkiClientVerifier::builder(Arc::new(roots)).build()?;
         let certificate = CertificateDer::from_pem_file(&leaf.certificate)?;
         let key = PrivateKeyDer::from_pem_file(&leaf.key)?;
-        let config = ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
+        let config = ServerConfig::builder()
             .with_client_cert_verifier(clients)
             .with_single_cert(vec![certificate], key)?;
         Ok(Self(Arc::new(config)))

@@ -99,7 +99,7 @@ mod tests {
         network.partitions().insert(pair(b, a));
         assert_eq!(network.partitioned_from(a), [b]);
         assert_eq!(network.partitioned_from(b), [a]);
-        assert!(network.partitioned_from(c).is_empty());
+        assert_eq!(network.partitioned_from(c), [] as [std::net::Ipv4Addr; 0]);
     }
 
     #[tokio::test]

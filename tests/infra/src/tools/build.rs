@@ -56,7 +56,7 @@ pub(super) fn key(module: &Module) -> Result<Key> {
     for binary in module.binaries {
         key = key.input(binary.name, arguments(module, binary).join("\n"));
     }
-    let crds = module.crds.map(CrdSource::key).unwrap_or_default();
+    let crds = module.crds.map_or_default(CrdSource::key);
     Ok(key.input("crds", crds).key())
 }
 

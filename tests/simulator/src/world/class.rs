@@ -172,16 +172,12 @@ pub(super) fn with_admission<T>(
             .map(|name| [(labels::CLASSES.to_owned(), name)].into()),
         ..ObjectMeta::default()
     };
+    let mut named = cluster.requested.class_ref.iter();
+    let is_named = named.all(|own| Some(&own.name) == class.metadata.name.as_ref());
     decide(Admission {
         cluster,
         namespace: &namespace,
-        class: Some(class).filter(|_| {
-            cluster
-                .requested
-                .class_ref
-                .iter()
-                .all(|own| Some(&own.name) == class.metadata.name.as_ref())
-        }),
+        class: is_named.then_some(class),
         update: false,
         tenant_guests: &Vec::new,
         now,

@@ -24,8 +24,7 @@ impl World {
     pub(super) fn note_commands(&mut self, machine: &str) {
         let node = self
             .in_force()
-            .map(|cluster| cluster.running.node.clone())
-            .unwrap_or_default();
+            .map_or_default(|cluster| cluster.running.node.clone());
         if node.pre_kubeadm_commands == [FAILING] {
             self.commands.failing.insert(machine.to_owned());
         }

@@ -91,7 +91,7 @@ impl World {
     fn check_rotation(&mut self, new: Keys) {
         let conflict = self.objects.vms.iter().find(|(name, vm)| {
             let secret = self.objects.secrets.get(&names::user_data_secret(name));
-            let own = secret.map(|secret| secret.keys).unwrap_or_default();
+            let own = secret.map_or_default(|secret| secret.keys);
             let may_have_certificate = |generation: u32| !own.swapped || trusts(new, generation);
             let is_accepted = trusts(new, own.signing)
                 && (role_of(name) == Role::Worker || trusts(own, new.signing))

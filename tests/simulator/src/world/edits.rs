@@ -55,7 +55,7 @@ impl World {
         let accepted = self
             .restore()
             .filter(|restore| restore.request.id == request.id);
-        Some(accepted.map(|restore| restore.phase).unwrap_or_default())
+        Some(accepted.map_or_default(|restore| restore.phase))
     }
 
     /// Whether status reports the edit of a restore that did not complete.

@@ -96,7 +96,6 @@ impl Fleet {
         rollout
             .status
             .as_ref()
-            .map(|status| status.phase)
-            .unwrap_or_default()
+            .map_or_default(|status| status.phase)
     }
 }

@@ -11,11 +11,7 @@ use super::World;
 impl World {
     /// Creates or replaces a NetworkAttachmentDefinition in the guest's namespace.
     pub fn set_attachment(&mut self, name: &str, range: &str) {
-        let namespace = self
-            .cluster()
-            .map(Identity::of)
-            .unwrap_or_default()
-            .namespace;
+        let namespace = self.cluster().map_or_default(Identity::of).namespace;
         let key = format!("{namespace}/{name}");
         let mut attachment = NetworkAttachmentDefinition::default();
         attachment.metadata.namespace = Some(namespace);
@@ -42,7 +38,7 @@ impl World {
             let machine = secret.meta.machine.clone().unwrap_or_default();
             let is_pending = !secret.scrubbed && !self.objects.vms.contains_key(&machine);
             networks.claims.push(AddressClaim {
-                cluster_uid: self.cluster().map(Identity::of).unwrap_or_default().uid,
+                cluster_uid: self.cluster().map_or_default(Identity::of).uid,
                 machine,
                 pending: secret
                     .meta

@@ -76,7 +76,7 @@ async fn restore(flag: &str, answers: &str, has_policy: bool, outcome: &Value) -
         .filter(|line| !line.starts_with("GET") && !line.contains("dryRun"));
     let writes: Vec<_> = writes.filter_map(|line| line.split(' ').next()).collect();
     (
-        error.map(|error| format!("{error:#}")).unwrap_or_default(),
+        error.map_or_default(|error| format!("{error:#}")),
         writes.join(" "),
     )
 }

@@ -237,6 +237,7 @@ impl Head {
     }
 }
 
+#[expect(deprecated, reason = "so is every way to use ring in rustls 0.23")]
 fn acceptor(ca: &Ca, pki: &Path) -> TlsAcceptor {
     let (certificate, key) = (pki.join("server.crt"), pki.join("server.key"));
     if !certificate.exists() {

@@ -82,10 +82,7 @@ fn node(node: &Node) -> GuestNode {
             .any(|condition| condition.type_ == "Ready" && condition.status == "True"),
         cordoned: spec.unschedulable == Some(true),
         provider_id: spec.provider_id,
-        kubelet: status
-            .node_info
-            .map(|info| info.kubelet_version)
-            .unwrap_or_default(),
+        kubelet: status.node_info.map_or_default(|info| info.kubelet_version),
     }
 }
 

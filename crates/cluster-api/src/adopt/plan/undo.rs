@@ -29,7 +29,7 @@ pub(in crate::adopt) fn restore_steps(
         members,
     };
     let remove = |kind, name: &str| {
-        let finalizers = now.named(kind, name).map(finalizers).unwrap_or_default();
+        let finalizers = now.named(kind, name).map_or_default(finalizers);
         let object = Object::new(kind, name);
         Change::Remove { object, finalizers }
     };

@@ -89,9 +89,7 @@ impl Context {
         };
         let secret = NamespacedName::new(&key.namespace, bootstrap);
         let copied = self.stores.secrets.get(&secret);
-        let mut merged = copied
-            .map(|secret| secret.labels().clone())
-            .unwrap_or_default();
+        let mut merged = copied.map_or_default(|secret| secret.labels().clone());
         merged.extend(machine_labels(key, machine));
         let metadata = json!({
             "name": names::user_data_secret(bootstrap), "namespace": namespace, "labels": merged,
@@ -115,7 +113,7 @@ async fn scrubbed_user_data(
     let document = user_data::scrubbed(document).map_err(|error| render_error(machine, &error))?;
     let name = NamespacedName::new(&secret.namespace, &secret.name);
     let live = infra_cluster.secrets.get(&name);
-    let mut merged = live.map(|live| live.labels().clone()).unwrap_or_default();
+    let mut merged = live.map_or_default(|live| live.labels().clone());
     merged.extend(machine_labels(key, machine));
     let metadata = json!({
         "name": secret.name,

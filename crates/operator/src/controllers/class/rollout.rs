@@ -74,8 +74,7 @@ impl Reconcile<'_> {
                     text: status
                         .conditions
                         .first()
-                        .map(|ready| ready.message.clone())
-                        .unwrap_or_default(),
+                        .map_or_default(|ready| ready.message.clone()),
                     about: None,
                 };
                 self.context.events.publish(rollout, event).await;

@@ -25,9 +25,9 @@ use control_plane::ControlPlane;
 use nodes::NotReadyNode;
 
 /// Guests are probed about once a minute. Results older than this are unknown.
-const PROBE_TTL: Duration = Duration::from_secs(5 * 60);
+const PROBE_TTL: Duration = Duration::from_mins(5);
 /// Longer than the resync period and the longest backoff.
-const RECONCILE_OVERDUE_AFTER: Duration = Duration::from_secs(15 * 60);
+const RECONCILE_OVERDUE_AFTER: Duration = Duration::from_mins(15);
 /// virt-controller normally sets the status of a new VM within seconds.
 const VM_STATUS_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 

@@ -153,9 +153,7 @@ impl GuestApi<'_> {
             .calls
             .with_timeout(format!("read the log of {pod}"), api.logs(&pod, &params))
             .await;
-        let log = log
-            .map(|tail| format!(": {}", quote(telling_line(&tail))))
-            .unwrap_or_default();
+        let log = log.map_or_default(|tail| format!(": {}", quote(telling_line(&tail))));
         let cause = format!("Guest Pod {namespace}/{pod} {cause}");
         Ok(Some(Failure::new(&cause, &log)))
     }

@@ -176,15 +176,10 @@ fn template(desired: &Desired, pool: &Pool) -> [(&'static str, String); 8] {
         ("memory", allocatable.of(MEMORY).ceil().to_string()),
         // The image and the kubelet's threshold take an unknown part.
         ("ephemeral-disk", (disk.ceil() / 2).to_string()),
-        (
-            "maxPods",
-            max_pods.map(|max| max.to_string()).unwrap_or_default(),
-        ),
+        ("maxPods", max_pods.map_or_default(|max| max.to_string())),
         (
             "gpu-type",
-            vendor
-                .map(|(vendor, _)| format!("{vendor}/gpu"))
-                .unwrap_or_default(),
+            vendor.map_or_default(|(vendor, _)| format!("{vendor}/gpu")),
         ),
         (
             "gpu-count",

@@ -149,8 +149,7 @@ fn new_request(context: &Context<'_>) -> Option<RestoreStatus> {
         accepted_by: Some(context.desired.identity.owner_uid().to_owned()),
         saved_snapshot: last.and_then(|last| last.saved_snapshot.clone()),
         discarded_machines: last
-            .map(|last| first_machine::undeleted(context.unfiltered, last))
-            .unwrap_or_default(),
+            .map_or_default(|last| first_machine::undeleted(context.unfiltered, last)),
         ..RestoreStatus::default()
     })
 }
@@ -267,8 +266,7 @@ impl Restore<'_> {
         let mut unready = context.machines.values().filter(|m| !is_ready(m));
         let cause = unready
             .find(|m| m.problem().is_some())
-            .map(|m| format!("; {}", m.state()))
-            .unwrap_or_default();
+            .map_or_default(|m| format!("; {}", m.state()));
         self.report(&format!(
             "etcd is restored, and {ready} of {desired} machines are ready{cause}"
         ));

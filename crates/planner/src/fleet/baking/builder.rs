@@ -80,7 +80,7 @@ impl Step<'_> {
             is_shared: site.is_shared(),
             settings: self.request.digest.clone(),
             retry_at: None,
-            ..failed.map(|image| image.record.clone()).unwrap_or_default()
+            ..failed.map_or_default(|image| image.record.clone())
         };
         let (image, base) = (&mut record.image, site.base());
         (image.namespace, image.version) = self.key.clone();

@@ -36,7 +36,7 @@ pub(super) fn check(
         let (held, own) = (held.unwrap_or_default(), usage(spec, status));
         [0, 1, 2].map(|index| held[index].max(own[index]))
     };
-    let (before, after) = (before.map(most).unwrap_or_default(), most(after));
+    let (before, after) = (before.map_or_default(most), most(after));
     let units = |number: u32| Quantity::units(number.into());
     let limits = [
         ("guests", quota.guests.map(units)),

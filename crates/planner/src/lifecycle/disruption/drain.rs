@@ -189,7 +189,7 @@ pub(super) fn blocker<'a>(context: &Context<'_>, machine: &MachineView<'a>) -> O
 /// Names a terminating Pod, because a finalizer keeps it without any error.
 fn evictions(remaining: usize, terminating: Option<&GuestPod>) -> String {
     let describe = |pod: &GuestPod| format!(", {}/{} is terminating", pod.namespace, pod.name);
-    let example = terminating.map(describe).unwrap_or_default();
+    let example = terminating.map_or_default(describe);
     format!("Pods to be evicted ({remaining} left{example})")
 }
 

@@ -130,7 +130,7 @@ fn monitor(
 /// Returns KubeVirt's warning about the machine's migration in parentheses, or nothing.
 pub(super) fn warning(machine: &MachineView<'_>) -> String {
     let warning = machine.vmi.and_then(|vmi| vmi.warning.as_ref());
-    warning.map(|text| format!(" ({text})")).unwrap_or_default()
+    warning.map_or_default(|text| format!(" ({text})"))
 }
 
 /// Cancels the operator's migration of a machine that no longer needs to move.

@@ -137,9 +137,7 @@ impl Inherited {
                 .and_then(|own| own.spec.clone())
                 .filter(|text| fits_record(text)),
             revision_in: revision.and_then(|own| own.stored_in.clone()),
-            withdrawn: revision
-                .map(|own| own.withdrawn.clone())
-                .unwrap_or_default(),
+            withdrawn: revision.map_or_default(|own| own.withdrawn.clone()),
             changes_sign_in: revision.is_some_and(|own| own.changes_sign_in),
             provider: status.access.as_ref().is_some_and(|own| own.provider),
             groups: self.has_only_groups(context),

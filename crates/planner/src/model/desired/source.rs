@@ -96,9 +96,7 @@ impl Source {
             spec: Arc::clone(&cluster.running),
             edit,
             usage: Usage::of(cluster),
-            default_images: status
-                .map(|status| status.default_images.clone())
-                .unwrap_or_default(),
+            default_images: status.map_or_default(|status| status.default_images.clone()),
             has_policy_engine: status.is_some_and(security::has_policy_engine),
             requests: Requests::of(cluster),
             node_image: baking::in_force(cluster).cloned(),

@@ -45,7 +45,7 @@ fn started(
         &images,
         now,
     );
-    assert!(plan.unused.is_empty());
+    assert_eq!(plan.unused.len(), 0);
     let ((namespace, _), mut bake) = plan.bakes.pop_first().unwrap();
     assert!(!bake.progress.needs_intervention, "{:?}", bake.progress);
     let Write::Create(object) = bake.writes.pop()? else {

@@ -60,14 +60,7 @@ fn is_deleted_if_the_backup_is_bad() {
     world.hold_verification(false);
     assert!(!world.run_until(30, |world, _| !world.is_ready()));
     finish(&mut world, Failed, &OLD);
-    assert!(
-        world
-            .status()
-            .restore
-            .unwrap()
-            .discarded_machines
-            .is_empty()
-    );
+    assert_eq!(world.status().restore.unwrap().discarded_machines, [""; 0]);
 }
 
 #[test]

@@ -313,7 +313,7 @@ async fn shutdown_drains_running_reconciles() {
         (log.lines(), *finished.lock().unwrap()),
         (vec![(0, "a")], 1)
     );
-    assert!(cancelled.is_empty());
+    assert_eq!(cancelled, [""; 0]);
     assert_eq!(queue.len(), 1, "the second key must stay queued");
 }
 

@@ -137,7 +137,7 @@ fn label_change_notifies_both_owners() {
     let fixture = Fixture::new();
     fixture.apply(config_map("a", "x", 1));
     assert_eq!(fixture.apply(config_map("a", "y", 2)), ["a of x", "a of y"]);
-    assert!(fixture.names("x").is_empty());
+    assert_eq!(fixture.names("x"), [""; 0]);
     assert_eq!(fixture.names("y"), ["a"]);
 }
 

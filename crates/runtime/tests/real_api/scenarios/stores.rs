@@ -71,7 +71,7 @@ pub async fn store_satisfies_expectations(env: &Env) {
             expectations.pending(&owner, monotonic()).is_empty()
         })
         .await;
-        assert!(store.labelled("x").is_empty());
+        assert_eq!(store.labelled("x"), []);
         eventually("all notifications arrive", || {
             notified.lock().unwrap().len() == 4
         })

@@ -47,8 +47,8 @@ impl Statuses {
             let since = state
                 .as_ref()
                 .map_or_else(Instant::now, |(since, _)| *since);
-            *state = (!is_ready(&guest))
-                .then(|| (since, ready.map(|c| c.message.clone()).unwrap_or_default()));
+            *state =
+                (!is_ready(&guest)).then(|| (since, ready.map_or_default(|c| c.message.clone())));
             self.writes += 1;
         }
     }

@@ -21,7 +21,7 @@ const EXCLUDED_KINDS: [&str; 2] = ["Namespace", "MachineHealthCheck"];
 
 /// Until the API server has refreshed it, admission refuses an owner of a new CRD.
 const DISCOVERY_REFRESH: Duration = Duration::from_secs(30);
-const UPGRADE_TIMEOUT: Duration = Duration::from_secs(1800);
+const UPGRADE_TIMEOUT: Duration = Duration::from_mins(30);
 
 struct Timings {
     first_vm: f64,

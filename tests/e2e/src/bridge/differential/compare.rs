@@ -65,7 +65,7 @@ fn walk(
         }
         (Some(Value::Array(left)), Some(Value::Array(right))) => pairs(left, right),
         _ => {
-            let text = |value: Option<&Value>| value.map(Value::to_string).unwrap_or_default();
+            let text = |value: Option<&Value>| value.map_or_default(Value::to_string);
             found.push((path.to_owned(), text(left), text(right)));
             return;
         }

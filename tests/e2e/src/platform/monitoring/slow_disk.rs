@@ -19,7 +19,7 @@ use crate::wait::until;
 const SLOW: &str = "prod-cp-2";
 const DELAY: Duration = Duration::from_millis(150);
 /// The alert is pending for ten minutes.
-const TIMEOUT: Duration = Duration::from_secs(15 * 60);
+const TIMEOUT: Duration = Duration::from_mins(15);
 
 pub(crate) fn scenarios() -> Vec<Scenario> {
     vec![scenario!(alert_names_member_and_host, faults)]

@@ -63,7 +63,7 @@ impl NotReadyNode {
             .as_ref()
             .and_then(|vmi| vmi.status.as_ref()?.migration_state.as_deref());
         let state = |host| host_state(stores.hosts.get(&NamespacedName::new("", host)).as_deref());
-        let host_state = vmi.host.as_deref().map(state).unwrap_or_default();
+        let host_state = vmi.host.as_deref().map_or_default(state);
         let warning = vmi
             .failure
             .or(vmi.unschedulable)
@@ -75,7 +75,7 @@ impl NotReadyNode {
             host: vmi.host.unwrap_or_default(),
             host_state,
             pvcs: pvcs(observed, machine),
-            last_migration: migration.map(describe_migration).unwrap_or_default(),
+            last_migration: migration.map_or_default(describe_migration),
             warning: warning.chars().take(MAX_WARNING_CHARS).collect(),
         }
     }

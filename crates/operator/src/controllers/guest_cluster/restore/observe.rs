@@ -69,8 +69,7 @@ fn state(pod: Pod) -> SnapshotServer {
             created: pod
                 .metadata
                 .creation_timestamp
-                .map(|time| time.0)
-                .unwrap_or_default(),
+                .map_or_default(|time| time.0),
             message,
         };
     }

@@ -24,7 +24,7 @@ use crate::guest::api::list::{Lister, with_probe_timeout};
 /// Just below the shortest requeue delay of a settled cluster.
 const INTERVAL: Duration = Duration::from_secs(45);
 /// An API server keeps an event for an hour.
-const REPEAT_AFTER: Duration = Duration::from_secs(50 * 60);
+const REPEAT_AFTER: Duration = Duration::from_mins(50);
 const PAGE_SIZE: u32 = 250;
 /// The most events for one read.
 const BATCH: usize = 10;

@@ -222,7 +222,7 @@ fn targets(name: &str, nodes: &Nodes) -> impl Iterator<Item = Vec<Taint>> {
 
 /// Returns whether another Node takes every Pod that this one does.
 pub(super) fn has_substitute(name: &str, nodes: &Nodes) -> bool {
-    let own = nodes.get(name).map(taints).unwrap_or_default();
+    let own = nodes.get(name).map_or_default(taints);
     targets(name, nodes).any(|other| other.iter().all(|taint| own.contains(taint)))
 }
 

@@ -7,7 +7,7 @@ use crate::guest::api::dry_run::{Symptom, first_refusal};
 
 async fn cause(guest: &Guest, symptom: &Symptom) -> String {
     let refusal = first_refusal(guest.server.admin(), vec![symptom.clone()]).await;
-    refusal.map(|own| own.message).unwrap_or_default()
+    refusal.map_or_default(|own| own.message)
 }
 
 async fn wait_for_cause(guest: &Guest, symptom: &Symptom, parts: &[&str]) {

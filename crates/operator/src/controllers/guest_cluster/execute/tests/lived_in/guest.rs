@@ -149,7 +149,7 @@ impl Guest {
         let map = [object("v1", "ConfigMap", "default/canary", json!({}))];
         for _ in 0..300 {
             let error = self.api(&calls()).apply(&map).await.err();
-            if is_expected(&error.map(|error| error.explain()).unwrap_or_default()) {
+            if is_expected(&error.map_or_default(|error| error.explain())) {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
