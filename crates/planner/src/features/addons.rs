@@ -64,7 +64,7 @@ pub fn built_in(desired: &Desired, observed: &Observed) -> Vec<BuiltIn> {
         },
         BuiltIn {
             name: "metrics-server",
-            objects: metrics_server::objects(desired),
+            objects: metrics_server::objects(desired, observed),
         },
         BuiltIn {
             name: "group-bindings",

@@ -7,6 +7,7 @@ use super::security::binding;
 use super::sidecar::{grant, rbac_rule};
 use crate::model::default_images::METRICS_SERVER;
 use crate::model::desired::Desired;
+use crate::model::observed::Observed;
 
 const NAME: &str = "guestcluster-metrics-server";
 const NAMESPACE: &str = "kube-system";
@@ -24,7 +25,7 @@ fn is_requested(desired: &Desired) -> bool {
 }
 
 /// The APIService is last, because it is registered only once the others are ready.
-pub(crate) fn objects(desired: &Desired) -> Vec<Value> {
+pub(crate) fn objects(desired: &Desired, observed: &Observed) -> Vec<Value> {
     if !is_requested(desired) || lacks_certificates(desired) {
         return Vec::new();
     }
@@ -66,7 +67,7 @@ pub(crate) fn objects(desired: &Desired) -> Vec<Value> {
             "ports": [{ "name": "https", "port": 443, "targetPort": PORT }],
         }}),
         json!({ "apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": {
-            "replicas": desired.control_plane_size().min(2),
+            "replicas": replicas(desired, observed),
             "selector": { "matchLabels": labels },
             "template": { "metadata": { "labels": labels }, "spec": pod(desired, &labels) },
         }}),
@@ -82,6 +83,20 @@ pub(crate) fn objects(desired: &Desired) -> Vec<Value> {
         }),
     ]);
     objects
+}
+
+/// Nothing moves a running Pod, so the second one waits for a Node of its own.
+fn replicas(desired: &Desired, observed: &Observed) -> u32 {
+    let has_one_node = observed.guest.known().is_some_and(|guest| {
+        let nodes = guest.nodes.values();
+        nodes
+            .filter(|node| node.labels.contains_key(CONTROL_PLANE))
+            .count()
+            < 2
+    });
+    desired
+        .control_plane_size()
+        .min(if has_one_node { 1 } else { 2 })
 }
 
 /// On the control plane, it needs no worker, and keeps none from being scaled down.
@@ -100,8 +115,8 @@ fn pod(desired: &Desired, labels: &Value) -> Value {
             leaves("node.kubernetes.io/unreachable"),
         ],
         "topologySpreadConstraints": [{
-            "maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "ScheduleAnyway",
-            "labelSelector": { "matchLabels": labels },
+            "maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "DoNotSchedule",
+            "labelSelector": { "matchLabels": labels }, "matchLabelKeys": ["pod-template-hash"],
         }],
         "containers": [{
             "name": "metrics-server",

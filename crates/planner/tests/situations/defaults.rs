@@ -4,10 +4,11 @@
 
 use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
 use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_planner::features::addons;
 use guestcluster_planner::lifecycle::promotion::promote;
 use guestcluster_planner::lifecycle::record;
 use guestcluster_planner::model::desired::{Desired, Settings};
-use guestcluster_planner::model::observed::{Observed, Predecessor};
+use guestcluster_planner::model::observed::{Observed, Predecessor, Probe};
 use guestcluster_planner::model::resolved::ResolvedGuest;
 use guestcluster_simulator::pairs::settle;
 use guestcluster_simulator::world::World;
@@ -187,4 +188,29 @@ fn a_switch_that_is_off_is_no_edit_of_a_stored_guest() {
         revision
     );
     assert_eq!(guest.waiting(), [""; 0]);
+}
+
+#[test]
+fn a_second_metrics_server_waits_for_a_node_of_its_own() {
+    let world = settled(prod().control_plane(3).build());
+    let desired = Desired::parse(world.cluster().unwrap(), &Settings::default()).unwrap();
+    let replicas = |observed: &Observed| {
+        let all = addons::built_in(&desired, observed).into_iter();
+        let mut objects = all.flat_map(|addon| addon.objects);
+        let found = objects.find(|object| {
+            object["kind"] == "Deployment"
+                && object["metadata"]["name"] == "guestcluster-metrics-server"
+        });
+        found.unwrap()["spec"]["replicas"].clone()
+    };
+    let mut observed = world.observe();
+    assert_eq!(replicas(&observed), 2);
+    assert_eq!(replicas(&Observed::default()), 2);
+    let Probe::Known(guest) = &mut observed.guest else {
+        panic!("the guest is unreachable");
+    };
+    guest
+        .nodes
+        .retain(|name, _| !name.contains("-cp-") || name.ends_with("-1"));
+    assert_eq!(replicas(&observed), 1);
 }
