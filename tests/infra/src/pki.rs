@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 
 use crate::addresses::{KUBERNETES_SERVICE, ROUTER};
@@ -29,7 +29,7 @@ pub struct Leaf {
 impl Ca {
     /// Generates a CA and writes `ca.crt` and `ca.key` to `dir`.
     pub fn create(dir: &Path) -> anyhow::Result<Self> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let mut params = CertificateParams::default();
         params.distinguished_name = rcgen::DistinguishedName::new();
         params
@@ -65,7 +65,7 @@ impl Ca {
     ///
     /// `sans` are DNS names and IP addresses.
     pub fn issue(&self, name: &str, common_name: &str, sans: Vec<String>) -> anyhow::Result<Leaf> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let mut params = CertificateParams::new(sans)?;
         params.distinguished_name = rcgen::DistinguishedName::new();
         params
@@ -90,7 +90,7 @@ impl Ca {
 
 /// Writes a key pair for signing service-account tokens; returns (private, public) key files.
 pub fn service_account_keys(dir: &Path) -> anyhow::Result<(PathBuf, PathBuf)> {
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let (private, public) = (dir.join("sa.key"), dir.join("sa.pub"));
     write(&private, &key.serialize_pem())?;
     write(&public, &key.public_key_pem())?;
