@@ -55,7 +55,7 @@ pub fn ensure(commit: &str, project: &Path, progress: &Progress) -> anyhow::Resu
     })
 }
 
-/// A static dev build in the suite's own target directory, which has the dependencies already.
+/// A static dev build in the suite's own target directory, so that releases share their dependencies.
 fn build(source: &Path) -> anyhow::Result<PathBuf> {
     let suite = std::env::current_exe()?;
     let target = suite.ancestors().nth(2).context("no target directory")?;

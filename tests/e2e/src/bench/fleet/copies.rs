@@ -59,7 +59,7 @@ const GUEST: Resources = &[
     ("roles", "roles"),
 ];
 
-/// Runs the benchmark with each named binary of the operator, one after the other.
+/// Runs the benchmark with each named binary of the operator, one after the other. The oldest is last.
 pub async fn run(env: &TestEnv, results: &mut Results, operators: &[(&str, &Path)]) -> Result<()> {
     let original = Cluster::new(env, NAMESPACE, "guest");
     let fakes = original.fake_machines().await?;
@@ -68,10 +68,14 @@ pub async fn run(env: &TestEnv, results: &mut Results, operators: &[(&str, &Path
     guest["spec"]["workers"] =
         json!([{ "name": "general", "replicas": 3, "machine": { "cpu": 2, "memory": "2Gi" } }]);
     guest["spec"]["controlPlane"]["endpoint"] = json!({});
-    apply(env, &guest).await?;
-    original.settle().await?;
     // It would repair the machine that is made to fail.
     crate::guest::scale_operator(env, 0).await?;
+    // A baseline would not manage a guest that a later release has created.
+    let (_, oldest) = operators.last().context("no operator")?;
+    let mut creator = super::idle::start(&env.infra()?.run_dir().kubeconfig(), oldest)?;
+    apply(env, &guest).await?;
+    original.settle().await?;
+    creator.kill().await?;
     let address = fakes
         .world()
         .running

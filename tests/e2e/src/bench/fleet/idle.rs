@@ -89,7 +89,7 @@ pub(super) async fn measure(
         guests: BTreeMap::new(),
         writes: 0,
     };
-    let mut child = start(server, operator)?;
+    let mut child = start(&server.kubeconfig(), operator)?;
     let process = Process::new(child.id().context("the operator has exited")?);
     statuses.settle().await;
     statuses.print("started");
@@ -153,7 +153,7 @@ async fn wait_for_readings(statuses: &mut Statuses) -> Result<usize> {
     }
 }
 
-fn start(server: &Server, operator: &Path) -> std::io::Result<tokio::process::Child> {
+pub(super) fn start(kubeconfig: &Path, operator: &Path) -> std::io::Result<tokio::process::Child> {
     tokio::process::Command::new(operator)
         .args([
             "--leader-election=false",
@@ -162,7 +162,7 @@ fn start(server: &Server, operator: &Path) -> std::io::Result<tokio::process::Ch
             "--unhealthy-after=1h",
         ])
         .args(["--http-address", ADDRESS])
-        .env("KUBECONFIG", server.kubeconfig())
+        .env("KUBECONFIG", kubeconfig)
         // For a baseline with glibc's allocator, as in its chart.
         .env("MALLOC_ARENA_MAX", "1")
         .kill_on_drop(true)
