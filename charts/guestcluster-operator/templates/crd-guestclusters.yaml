@@ -222,8 +222,7 @@ spec:
                     nullable: true
                     type: boolean
                   keep:
-                    default: 12
-                    description: Number of scheduled backups to keep. The newest that passed a rehearsal is always kept.
+                    description: "Number of scheduled backups to keep. The newest that passed a rehearsal is always kept.\nDefault: 7, or with `destination` 12."
                     format: int64
                     maximum: 200.0
                     minimum: 1.0
@@ -234,16 +233,14 @@ spec:
                     pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     type: string
                   rehearsalSchedule:
-                    default: 30 0 * * *
-                    description: When to restore the newest backup into a scratch etcd, in CronJob syntax and UTC.
+                    description: "When to restore the newest backup into a scratch etcd, in CronJob syntax and UTC. Default:\n`30 3 * * 0`, or with `destination` `30 0 * * *`."
                     maxLength: 100
                     type: string
                     x-kubernetes-validations:
                     - message: write five cron fields, such as '0 3 * * *', or a macro such as @daily
                       rule: self.matches('^(@(yearly|annually|monthly|weekly|daily|midnight|hourly)|[-0-9A-Za-z*?,/]+( +[-0-9A-Za-z*?,/]+){4})$')
                   schedule:
-                    default: 0 */6 * * *
-                    description: When to take backups, in CronJob syntax and UTC.
+                    description: "When to take backups, in CronJob syntax and UTC. Default: `0 3 * * *`, or with `destination`\n`0 */6 * * *`."
                     maxLength: 100
                     type: string
                     x-kubernetes-validations:

@@ -4,11 +4,15 @@
     clippy::duplicated_attributes,
     reason = "several printer columns have the same type"
 )]
+#![allow(
+    dead_code,
+    reason = "`KubeSchema` copies BackupPolicy, and with `serde(remote)` nothing reads the copy"
+)]
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::{CustomResource, KubeSchema, ResourceExt as _};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::names;
 use crate::spec::schema::{OBJECT_NAME, is_default};
@@ -57,7 +61,8 @@ pub const KEY_MESSAGE: &str =
 /// Backups of a guest's etcd, CAs and spec.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[x_kube(validation = Rule::new("has(self.destination) == has(self.keySecret)").message(KEY_MESSAGE))]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", remote = "Self")]
+#[schemars(!remote, rename = "BackupPolicy")]
 pub struct BackupPolicy {
     /// Set to false to have no backups. Those that exist stay. Default: true, except under the
     /// profile `Lab` without a `destination`.
@@ -73,18 +78,21 @@ pub struct BackupPolicy {
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(length(max = 253), pattern(OBJECT_NAME))]
     pub key_secret: String,
-    /// When to take backups, in CronJob syntax and UTC.
-    #[serde(default = "default_schedule")]
+    /// When to take backups, in CronJob syntax and UTC. Default: `0 3 * * *`, or with `destination`
+    /// `0 */6 * * *`.
+    #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(length(max = 100))]
     #[x_kube(validation = Rule::new(CRON_RULE).message(CRON_MESSAGE))]
     pub schedule: String,
-    /// When to restore the newest backup into a scratch etcd, in CronJob syntax and UTC.
-    #[serde(default = "default_rehearsal_schedule")]
+    /// When to restore the newest backup into a scratch etcd, in CronJob syntax and UTC. Default:
+    /// `30 3 * * 0`, or with `destination` `30 0 * * *`.
+    #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(length(max = 100))]
     #[x_kube(validation = Rule::new(CRON_RULE).message(CRON_MESSAGE))]
     pub rehearsal_schedule: String,
     /// Number of scheduled backups to keep. The newest that passed a rehearsal is always kept.
-    #[serde(default = "default_keep")]
+    /// Default: 7, or with `destination` 12.
+    #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(range(min = 1, max = 200))]
     pub keep: u32,
     /// Stop scheduled backups and retention. Other backups and rehearsals still run.
@@ -100,18 +108,46 @@ pub struct BackupPolicy {
     pub volume_snapshots: Option<bool>,
 }
 
+impl Serialize for BackupPolicy {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Self::serialize(self, serializer)
+    }
+}
+
+/// Sets the defaults that depend on the destination, which a CRD cannot.
+impl<'de> Deserialize<'de> for BackupPolicy {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        fn or<T: Default + PartialEq>(value: T, default: T) -> T {
+            if is_default(&value) { default } else { value }
+        }
+        let own = Self::deserialize(deserializer)?;
+        let defaults = Self::with_defaults(own.destination.clone());
+        Ok(Self {
+            schedule: or(own.schedule, defaults.schedule),
+            rehearsal_schedule: or(own.rehearsal_schedule, defaults.rehearsal_schedule),
+            keep: or(own.keep, defaults.keep),
+            ..own
+        })
+    }
+}
+
 impl BackupPolicy {
-    /// Returns the policy of a new guest that sets none.
-    pub(crate) fn daily() -> Self {
+    /// Returns the policy that sets no other field.
+    pub fn with_defaults(destination: Destination) -> Self {
+        let (schedule, rehearsals, keep) = if is_default(&destination) {
+            ("0 3 * * *", "30 3 * * 0", 7)
+        } else {
+            ("0 */6 * * *", "30 0 * * *", 12)
+        };
         Self {
             enabled: None,
-            destination: Destination::default(),
+            destination,
             key_secret: String::new(),
-            schedule: "0 3 * * *".to_owned(),
-            rehearsal_schedule: "30 3 * * 0".to_owned(),
-            keep: 7,
+            schedule: schedule.to_owned(),
+            rehearsal_schedule: rehearsals.to_owned(),
+            keep,
             suspend: false,
-            before_upgrade: true,
+            before_upgrade: default_before_upgrade(),
             volume_snapshots: None,
         }
     }
@@ -138,18 +174,6 @@ impl BackupPolicy {
             file: String::new(),
         }
     }
-}
-
-fn default_schedule() -> String {
-    "0 */6 * * *".to_owned()
-}
-
-fn default_rehearsal_schedule() -> String {
-    "30 0 * * *".to_owned()
-}
-
-const fn default_keep() -> u32 {
-    12
 }
 
 const fn default_before_upgrade() -> bool {

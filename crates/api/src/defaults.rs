@@ -2,7 +2,7 @@
 //!
 //! A default in the CRD would also reach stored guests, and replace their machines.
 
-use crate::backup::BackupPolicy;
+use crate::backup::{BackupPolicy, Destination};
 use crate::spec::{GuestClusterSpec, KubeletCertificates, MaxPerHostPolicy, Volumes};
 use crate::status::GuestClusterStatus;
 
@@ -96,7 +96,10 @@ impl Defaults {
                 set(&mut spec.addons.metrics_server, true)
                     && spec.security.kubelet_certificates != Some(KubeletCertificates::SelfSigned)
             }
-            (BACKUP, _) => set(&mut spec.backup, BackupPolicy::daily()) && spec.backups().is_some(),
+            (BACKUP, _) => {
+                let built_in = BackupPolicy::with_defaults(Destination::default());
+                set(&mut spec.backup, built_in) && spec.backups().is_some()
+            }
             (TOLERATION, _) => {
                 let ((flag, value), flags) = (
                     TOLERATION_FLAG,

@@ -407,3 +407,20 @@ fn converged_class_has_pools_only_if_it_offers_them(
     spec.workers.clear();
     merge(&spec, &class).unwrap();
 }
+
+#[rstest]
+#[case::built_in(json!({ "enabled": true }), ("0 3 * * *", 7))]
+#[case::own_values(json!({ "schedule": "@hourly", "keep": 30 }), ("@hourly", 30))]
+#[case::destination(json!({ "destination": { "pvc": { "claimName": "b" } }, "keySecret": "k" }), ("0 */6 * * *", 12))]
+fn one_field_of_backup_leaves_the_others(#[case] backup: Value, #[case] expected: (&str, u32)) {
+    let allowed = json!([{ "path": "backup.suspend" }, { "path": "workers[].replicas" }]);
+    let class = class(&json!({ "template": { "backup": backup }, "allowedOverrides": allowed }));
+    let tenant = guest("a", &json!({ "backup": { "suspend": true } }));
+    let merged = merge(&tenant.spec, &class.spec)
+        .unwrap()
+        .spec
+        .backup
+        .unwrap();
+    assert!(merged.suspend);
+    assert_eq!((merged.schedule.as_str(), merged.keep), expected);
+}

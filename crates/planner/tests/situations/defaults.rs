@@ -214,3 +214,11 @@ fn a_second_metrics_server_waits_for_a_node_of_its_own() {
         .retain(|name, _| !name.contains("-cp-") || name.ends_with("-1"));
     assert_eq!(replicas(&observed), 1);
 }
+
+#[test]
+fn one_field_of_backup_leaves_the_others() {
+    let backup = |spec| json!(running(&settled(guest(&spec))).running.backup);
+    let mut expected = backup(json!({}));
+    expected["keep"] = json!(14);
+    assert_eq!(backup(json!({ "backup": { "keep": 14 } })), expected);
+}

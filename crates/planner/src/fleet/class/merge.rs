@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use guestcluster_api::backup::BackupPolicy;
 use guestcluster_api::class::{ClassVersion, GuestClusterClassSpec, UNMERGED_FIELDS};
 use guestcluster_api::spec::{GuestClusterSpec, Image, WorkerPool};
 use serde_json::{Map, Value, json};
@@ -125,6 +126,8 @@ struct Merger<'a> {
     bounds: Bounds<'a>,
     /// The entries of `classRef.explicit` that no field has matched yet.
     explicit: BTreeSet<String>,
+    /// The defaults of the tenant's `backup`. They depend on its destination, so the schema lacks them.
+    backup: Value,
     /// The current worker pool.
     pool: String,
     inherited: Vec<String>,
@@ -138,7 +141,9 @@ struct Merger<'a> {
 impl<'a> Merger<'a> {
     fn new(requested: &GuestClusterSpec, class: &'a GuestClusterClassSpec) -> Self {
         let explicit = requested.class_ref.iter().flat_map(|class| &class.explicit);
+        let destination = requested.backup.as_ref().map(|own| own.destination.clone());
         Self {
+            backup: json!(destination.map(BackupPolicy::with_defaults)),
             bounds: Bounds(&class.allowed_overrides),
             explicit: explicit.cloned().collect(),
             pool: String::new(),
@@ -246,7 +251,13 @@ impl<'a> Merger<'a> {
         if tenant == class || (tenant.is_null() && !is_explicit) {
             return class.clone();
         }
-        let (is_default, is_allowed) = (*tenant == field.default, self.bounds.allows(path));
+        let of_backup = path
+            .strip_prefix("backup.")
+            .and_then(|name| self.backup.get(name));
+        let is_default = tenant == of_backup.unwrap_or(&field.default);
+        // The destination may be the class's, so the merged spec takes its own defaults.
+        let is_unset = is_default && !is_explicit && of_backup.is_some();
+        let is_allowed = self.bounds.allows(path);
         if is_default && !is_explicit && !class.is_null() {
             if is_scalar && is_allowed {
                 self.inherited.push(self.with_pool(path));
@@ -258,6 +269,9 @@ impl<'a> Merger<'a> {
             self.forbid(path);
         } else if let Err(error) = self.bounds.check(path, tenant) {
             self.error(path, &error);
+        }
+        if is_unset {
+            return Value::Null;
         }
         extend(field, class, tenant).unwrap_or_else(|entry| {
             self.error(path, &format!(": {entry} is set by the class: remove it"));
