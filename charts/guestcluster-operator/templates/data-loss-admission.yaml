@@ -134,6 +134,13 @@ spec:
         variables.old.addons.?manifests.orValue([]).map(addon, addon.?prune.orValue(true) != false &&
         variables.new.addons.?manifests.orValue([]).all(other, other.?configMap != addon.?configMap || other.?secret != addon.?secret) &&
         variables.new.addons.?manifests.orValue([]).all(other, other.name != addon.name), addon.name)
+    - name: backups
+      expression: >-
+        [variables.old, variables.new].map(spec, spec.?backup.?destination.hasValue() ? 12 :
+        has(spec.backup) || 'backup.enabled=true' in variables.status.?defaults.orValue([]) ? 7 : 0)
+    - name: keep
+      expression: >-
+        [int(variables.old.?backup.?keep.orValue(variables.backups[0])), int(variables.new.?backup.?keep.orValue(variables.backups[1]))]
   validations:
     - expression: size(variables.removed) == 0
       messageExpression: >-
@@ -181,9 +188,20 @@ spec:
       messageExpression: >-
         'this edit starts a restore, which replaces the control-plane machines and the data of etcd' +
         (variables.new.restore.?volumes.orValue(false) ? ' and of the volumes' : '')
-    - expression: variables.new.?backup.?keep.orValue(1000) >= variables.old.?backup.?keep.orValue(0)
+    # Retention spares the backups of an earlier destination.
+    - expression: variables.backups[0] != variables.backups[1] || variables.keep[1] >= variables.keep[0]
       messageExpression: >-
-        'this edit lowers spec.backup.keep, so retention deletes the scheduled backups beyond ' + string(variables.new.backup.keep)
+        'this edit lowers spec.backup.keep, so retention deletes the scheduled backups beyond ' + string(variables.keep[1])
+    - expression: >-
+        variables.old.profile == 'Lab' || variables.new.profile != 'Lab' ||
+        variables.new.deletion.?protected.hasValue() && (variables.backups[1] != 7 || variables.new.?backup.?enabled.hasValue())
+      message: >-
+        under the profile Lab, deletion protection and the built-in backups end. To keep them, set
+        spec.deletion.protected and spec.backup.enabled to true
+    - expression: >-
+        [variables.old, variables.new].map(spec, spec.?loadBalancers.?enabled.orValue(has(spec.classRef) ||
+        'loadBalancers.enabled=true' in variables.status.?defaults.orValue([])) == true) != [true, false]
+      message: this edit turns off load balancers, so the guest's LoadBalancer Services lose their addresses
     - expression: variables.old.deletion.disks != 'Retain' || variables.new.deletion.disks == 'Retain'
       message: "this edit ends spec.deletion.disks: Retain, so deleting the guest will delete its disks and volumes"
 ---
@@ -224,7 +242,8 @@ spec:
       message: a rollout of this edit may replace the machines of the class's guests, which deletes their data disks
     - expression: >-
         !variables.old.?template.?backup.hasValue() || !variables.new.?template.?backup.hasValue() ||
-        variables.new.template.backup.?keep.orValue(12) >= variables.old.template.backup.?keep.orValue(12)
+        variables.new.template.backup.?keep.orValue(has(variables.new.template.backup.destination) ? 12 : 7) >=
+        variables.old.template.backup.?keep.orValue(has(variables.old.template.backup.destination) ? 12 : 7)
       message: this edit lowers spec.template.backup.keep, so a rollout deletes the guests' older scheduled backups
 ---
 {{ include "operator.binding" (dict "root" . "name" (printf "%s-classes" $name) "warns" true) }}
