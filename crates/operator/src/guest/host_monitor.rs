@@ -78,6 +78,7 @@ impl HostMonitor {
                 .or_default()
                 .push((backend.address, backend.is_worker));
         }
+        let probed: BTreeSet<String> = hosts.keys().cloned().collect();
         let unreachable: BTreeSet<String> =
             futures::stream::iter(hosts)
                 .map(|(host, addresses)| async move {
@@ -89,7 +90,7 @@ impl HostMonitor {
                 .await;
         let mut state = lock(&self.0);
         let changed = &state.unreachable ^ &unreachable;
-        for host in &changed {
+        for host in changed.intersection(&probed) {
             let reachable = !unreachable.contains(host);
             tracing::info!(host, reachable, "reachability of a host changed");
         }

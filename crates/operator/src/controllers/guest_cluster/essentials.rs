@@ -85,7 +85,7 @@ pub(super) async fn observe(
     if is_due && !nodes.is_empty() && observed.unreachable.is_empty() && observed.silent.is_empty()
     {
         let (api, node) = (guests.api(&target), nodes[check.round % nodes.len()]);
-        let read = Box::pin(api.essentials(guest, node, &scope.desired.control_plane));
+        let read = Box::pin(api.essentials(guest, node, scope.desired));
         check.record(guests.states.await_guest(scope.key, read).await);
         check.read = Some(monotonic());
     }

@@ -5,7 +5,8 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use guestcluster_api::quoted::quote;
-use guestcluster_api::spec::ControlPlane;
+use guestcluster_api::spec::{Cni, ControlPlane};
+use guestcluster_planner::model::desired::Desired;
 use guestcluster_planner::model::observed::Guest;
 use guestcluster_runtime::apply::Object;
 use k8s_openapi::api::authentication::v1::TokenReview;
@@ -33,16 +34,22 @@ impl GuestApi<'_> {
         &self,
         guest: &Guest,
         node: &str,
-        settings: &ControlPlane,
+        desired: &Desired,
     ) -> Findings {
         let Ok(client) = &self.client().await else {
             return Findings::default();
         };
         let (dns, proxy, kubelet, sign_in) = futures::join!(
             timeout(TIMEOUT, Box::pin(self.dns(client))),
-            timeout(TIMEOUT, Box::pin(self.service_proxy(client, guest))),
+            timeout(
+                TIMEOUT,
+                Box::pin(self.service_proxy(client, guest, desired.cni))
+            ),
             timeout(TIMEOUT, kubelet(client, node)),
-            timeout(TIMEOUT, Box::pin(self.sign_in(client, settings))),
+            timeout(
+                TIMEOUT,
+                Box::pin(self.sign_in(client, &desired.control_plane))
+            ),
         );
         // An API server that answers otherwise is waiting for the provider's keys.
         let hangs = || {
@@ -92,12 +99,12 @@ impl GuestApi<'_> {
         &self,
         client: &Client,
         guest: &Guest,
+        cni: Cni,
     ) -> Result<Option<Failure>, Error> {
-        let Some(pods) = guest.kube_proxy else {
+        if guest.kube_proxy.is_none() {
             return Ok(None);
-        };
-        let ready = guest.nodes.values().filter(|node| node.ready).count();
-        if (pods.available as usize) < ready.min(pods.desired as usize) {
+        }
+        if lacks_proxy(guest, cni) {
             let cause = self
                 .pod_failure(client, SYSTEM, "k8s-app=kube-proxy")
                 .await?;
@@ -191,6 +198,14 @@ impl GuestApi<'_> {
     }
 }
 
+/// Another CNI may serve the Nodes that the DaemonSet leaves out.
+fn lacks_proxy(guest: &Guest, cni: Cni) -> bool {
+    let ready = guest.nodes.values().filter(|node| node.ready).count();
+    guest.kube_proxy.is_some_and(|pods| {
+        (pods.available as usize) < ready && (cni == Cni::Flannel || pods.available < pods.desired)
+    })
+}
+
 /// Takes the way of `kubectl logs` and `exec`.
 async fn kubelet(client: &Client, node: &str) -> Option<Option<Failure>> {
     let request = http::Request::get(format!("/api/v1/nodes/{node}/proxy/healthz"));
@@ -213,5 +228,40 @@ fn explain(effect: &str, cause: Option<Failure>, otherwise: &str) -> Failure {
     Failure {
         key: format!("{effect} {}", cause == otherwise),
         ..Failure::new(effect, &format!(": {cause}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use guestcluster_planner::model::observed::{GuestNode, PodCounts};
+    use rstest::rstest;
+
+    use super::*;
+
+    #[rstest]
+    #[case::runs(1, 1, Cni::Flannel, false)]
+    #[case::crashes(0, 1, Cni::None, true)]
+    #[case::selects_no_node(0, 0, Cni::Flannel, true)]
+    #[case::replaced(0, 0, Cni::None, false)]
+    fn a_ready_node_needs_a_proxy(
+        #[case] available: u32,
+        #[case] desired: u32,
+        #[case] cni: Cni,
+        #[case] expected: bool,
+    ) {
+        let node = GuestNode {
+            ready: true,
+            ..GuestNode::default()
+        };
+        let guest = Guest {
+            nodes: [("a".to_owned(), node)].into(),
+            kube_proxy: Some(PodCounts {
+                available,
+                desired,
+                updated: desired,
+            }),
+            ..Guest::default()
+        };
+        assert_eq!(lacks_proxy(&guest, cni), expected);
     }
 }
