@@ -223,7 +223,7 @@ pub fn explain<K: Resource<DynamicType = ()>>(error: kube::Error) -> anyhow::Err
         ),
         kube::Error::Api(status) if status.is_forbidden() => {
             anyhow!(
-                "listing {kind} is forbidden: request RBAC permission, or select another namespace with -n"
+                "listing {kind} is forbidden: select another namespace with -n, or ask an administrator to run this"
             )
         }
         kube::Error::Api(_) => anyhow!("cannot list {kind}: {error}"),

@@ -157,6 +157,10 @@ async fn credentials(
         Err(error) if is_forbidden(&error) => format!("you may not read Secret {ca}"),
         Err(error) => return Err(server_error(error)),
     };
+    ensure!(
+        ttl >= exchange::MIN_TTL,
+        "--ttl must be at least 10m, because {obstacle}"
+    );
     let shared = shared(api, name).await?;
     exchange::short_lived(&shared, name, ttl).await.with_context(|| {
         format!(

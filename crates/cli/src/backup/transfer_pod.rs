@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::POLL_INTERVAL;
 use crate::check::{OPERATOR, flag_values};
-use crate::connection::{dynamic, list};
+use crate::connection::{dynamic, is_forbidden, list, server_error};
 
 /// Five minutes.
 const MAX_POLLS: usize = 600;
@@ -55,10 +55,16 @@ impl TransferPod {
         if let Some(ids) = PodIds::of_namespace(namespace.annotations()) {
             ids.apply(&mut pod["spec"]);
         }
-        let name = pods
+        let name = match pods
             .create(&PostParams::default(), &serde_json::from_value(pod)?)
-            .await?
-            .name_any();
+            .await
+        {
+            Err(error) if is_forbidden(&error) => {
+                let advice = "the transfer needs a Pod: if you may create none, ask an administrator to run this";
+                return Err(server_error(error).context(advice));
+            }
+            created => created?.name_any(),
+        };
         let this = Self { pods, name };
         let result = work(&this).await;
         if let Err(error) = this.pods.delete(&this.name, &DeleteParams::default()).await {

@@ -100,12 +100,25 @@ fn unfinished(guest: &ResolvedGuest) -> impl Iterator<Item = (&'static str, Outc
             Outcome::fail("nothing repairs the guest", "remove spec.paused"),
         )
     });
+    // These leave the guest Ready.
+    let components = [
+        ("controllers", ConditionType::ControllersAvailable),
+        ("components", ConditionType::ComponentsHealthy),
+    ];
+    let components = components.into_iter().filter_map(|(check, type_)| {
+        let failing = guest.condition(type_).filter(|own| own.status == "False")?;
+        Some((
+            check,
+            Outcome::fail(&failing.message, "repair that in the guest"),
+        ))
+    });
     let credentials = guest
         .condition(ConditionType::CredentialsUpToDate)
         .filter(|own| own.status == "False");
     let fix = "finish that rollout or rotation";
     paused
         .into_iter()
+        .chain(components)
         .chain(credentials.map(|own| ("credentials", Outcome::warn(&own.message, fix))))
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, bail};
 use guestcluster_pki::{
     Certificate, ClientCredentials, ClientProfile, Kubeconfig, KubeconfigFacts,
 };
@@ -16,7 +16,7 @@ use serde_json::json;
 use crate::connection::interactive_client;
 
 /// The API server's lower limit.
-const MIN_TTL: SignedDuration = SignedDuration::from_mins(10);
+pub(super) const MIN_TTL: SignedDuration = SignedDuration::from_mins(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A minute, which outlasts the election of another controller manager.
 const MAX_POLLS: usize = 240;
@@ -27,7 +27,6 @@ pub(super) async fn short_lived(
     cluster: &str,
     ttl: SignedDuration,
 ) -> Result<String> {
-    ensure!(ttl >= MIN_TTL, "its shortest --ttl is 10m");
     let facts = KubeconfigFacts::read(shared)?;
     let group = facts.client.subject().organizations.first();
     let (key, request) = ClientProfile::Admin.request(group.map(String::as_str))?;

@@ -61,7 +61,7 @@ pub(crate) fn hold(
     (waits && !is_decided).then(|| Hold {
         cause: format!(
             "the PVC {claim}, whose data is on this machine. Move the data and delete the PVC, or \
-             run `kubectl guestcluster replace {} {} -n {}`",
+             give it up with `kubectl guestcluster replace {} {} -n {}`",
             identity.name, machine.name, identity.namespace
         ),
         limit: drain_timeout(context.desired, context.previous, &machine.pool)

@@ -14,6 +14,8 @@ fn checks(spec: &Value, conditions: &str, result: Status) -> String {
         "BackupHealthy",
         "NetworkIsolated",
         "CredentialsUpToDate",
+        "ComponentsHealthy",
+        "ControllersAvailable",
     ]
     .map(condition);
     let guest = json!({ "metadata": { "name": "a" }, "spec": spec, "status": { "conditions": conditions } });
@@ -43,7 +45,10 @@ fn the_production_example_lacks_only_backups() {
     for result in [Status::Fail, Status::Warn, Status::Unknown] {
         assert_eq!(checks(&spec, "True", result), "");
     }
-    assert_eq!(checks(&spec, "False", Status::Fail), "ready backups");
+    assert_eq!(
+        checks(&spec, "False", Status::Fail),
+        "ready backups controllers components"
+    );
     assert_eq!(
         checks(&spec, "False", Status::Warn),
         "spare-host isolation credentials"
