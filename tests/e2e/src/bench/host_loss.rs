@@ -23,8 +23,7 @@ const FENCE: &str = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
 /// First nobody fences the host. Then it also has the operator's leader, and is fenced.
 pub async fn run(env: &TestEnv, results: &mut Results) -> Result<()> {
     let cluster = &Cluster::new(env, "bench-host", "shop");
-    let pool = json!({ "name": "general", "replicas": 2, "maxPerHost": 1 });
-    cluster.apply(2, &json!({ "workers": [pool] })).await?;
+    cluster.apply(2, &json!({})).await?;
     for (case, has_leader) in [("unfenced", false), ("fenced_leader", true)] {
         cluster.wait_until_healthy(3, 2).await?;
         guest_kubectl(
