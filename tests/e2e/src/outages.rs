@@ -103,7 +103,11 @@ async fn worker_host_dies(env: &TestEnv) -> Result<()> {
     env.fault(Fault::KillHost(host.clone())).await?;
     let times = recovery(&cluster, worker, address, Instant::now()).await;
     env.fault(Fault::ReviveHost(host)).await?;
-    let [requests, replica, capacity] = times?;
+    let [requests, noticed, replica, capacity] = times?;
+    ensure!(
+        requests + MARGIN < noticed,
+        "requests failed until the guest itself found the Node NotReady"
+    );
     println!(
         "  last failed request {requests:.0?}, replica {replica:.0?}, capacity {capacity:.0?}"
     );
@@ -123,13 +127,14 @@ async fn replica_nodes(cluster: &Cluster<'_>) -> Result<String> {
     guest_kubectl(cluster, line, "").await
 }
 
-/// Returns when the last request failed, the replica ran elsewhere, and two workers were Ready again.
+/// Returns when the last request failed, the Node was NotReady, the replica ran elsewhere, and two
+/// workers were Ready again.
 pub(crate) async fn recovery(
     cluster: &Cluster<'_>,
     worker: &str,
     address: Ipv4Addr,
     start: Instant,
-) -> Result<[Duration; 3]> {
+) -> Result<[Duration; 4]> {
     let has_two_workers = async |expected| {
         let nodes = cluster.nodes().await?;
         let workers = nodes.iter().filter(|(name, _)| !name.contains("-cp-"));
@@ -153,11 +158,7 @@ pub(crate) async fn recovery(
     };
     let (requests, replica, (noticed, capacity)) =
         futures::try_join!(last_failed_request(address, start), replica, capacity)?;
-    ensure!(
-        requests + MARGIN < noticed,
-        "requests failed until the guest itself found the Node NotReady"
-    );
-    Ok([requests, replica, capacity])
+    Ok([requests, noticed, replica, capacity])
 }
 
 async fn last_failed_request(address: Ipv4Addr, start: Instant) -> Result<Duration> {

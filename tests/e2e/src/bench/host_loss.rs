@@ -52,7 +52,7 @@ pub async fn run(env: &TestEnv, results: &mut Results) -> Result<()> {
             fence(cluster, &host).await.map(|()| Some(start.elapsed()))
         };
         let recovery = outages::recovery(cluster, &worker, address, start);
-        let (api, [requests, replica, capacity], database) =
+        let (api, [requests, _, replica, capacity], database) =
             futures::try_join!(api, recovery, database)?;
         let times = [
             ("api", api),
