@@ -132,7 +132,7 @@ pub fn plan_for_invalid_spec(
     run(&context)
 }
 
-/// Plans only the removal of members on failed hosts from the endpoint.
+/// Plans only what turns traffic away from the machines on failed hosts.
 pub fn plan_failover(
     desired: &Desired,
     observed: &Observed,
@@ -145,6 +145,9 @@ pub fn plan_failover(
     );
     if context.runs(Activity::HostDrain) {
         failover::step(&context, &mut plan);
+    }
+    if context.runs(Activity::LoadBalancers) {
+        load_balancers::decide::avoid_dead(&context, &mut plan);
     }
     plan.inner
 }

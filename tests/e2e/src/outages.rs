@@ -9,11 +9,11 @@ use serde_json::json;
 
 use crate::cluster::{Cluster, READY_TIMEOUT, is_ready};
 use crate::env::TestEnv;
-use crate::scenario;
 use crate::security::guest_kubectl;
 use crate::services::app;
 use crate::suite::Scenario;
 use crate::wait::until;
+use crate::{leader, scenario};
 
 /// With half of the backends dead, so many requests in a row do not succeed by chance.
 const STREAK: u32 = 30;
@@ -28,6 +28,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario!(create, prerequisite),
         scenario!(false_alarm_heals, faults),
         scenario!(worker_host_dies, faults),
+        scenario!(worker_dies_with_the_leader, faults),
         scenario!(broken_components_are_named),
     ]
 }
@@ -119,6 +120,38 @@ async fn worker_host_dies(env: &TestEnv) -> Result<()> {
         after.keys()
     );
     Ok(())
+}
+
+/// The operator's standby does not wait for the Lease, and status follows the guest's Node at once.
+async fn worker_dies_with_the_leader(env: &TestEnv) -> Result<()> {
+    let (cluster, worker) = (cluster(env), "shop-general-1");
+    let address = app::publish(&cluster, app::NAME, &json!({})).await?;
+    let host = cluster.host_of(worker).await?;
+    leader::place(env, &host, true).await?;
+    let first = leader::find(env).await?;
+    env.fault(Fault::KillHost(host.clone())).await?;
+    let checks = async {
+        let requests = last_failed_request(address, Instant::now()).await?;
+        println!("  last failed request {requests:.0?}");
+        let holder = leader::find(env).await?;
+        ensure!(holder == first, "requests failed until a new leader acted");
+        until("the Node is NotReady", READY_TIMEOUT, || async {
+            Ok((!is_ready(&cluster.nodes().await?[worker])).then_some(()))
+        })
+        .await?;
+        until("status says so", CALM, || async {
+            let pools = cluster.get().await?.status.unwrap_or_default().workers;
+            let mut machines = pools.iter().flat_map(|pool| &pool.machines);
+            Ok(machines
+                .any(|m| m.name == worker && m.phase != "Ready")
+                .then_some(()))
+        })
+        .await
+    };
+    let result = checks.await;
+    env.fault(Fault::ReviveHost(host)).await?;
+    result?;
+    cluster.wait_until_healthy(1, 2).await
 }
 
 async fn replica_nodes(cluster: &Cluster<'_>) -> Result<String> {

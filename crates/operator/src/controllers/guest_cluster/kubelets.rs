@@ -74,6 +74,11 @@ impl Watch {
         self.leases.values().map(interval).min()
     }
 
+    /// Returns whether the guest is about to find a Node NotReady.
+    pub(super) fn has_silent(&self) -> bool {
+        self.leases.values().any(|own| own.is_silent)
+    }
+
     /// Records that the machine's Pods are marked, so that they are marked once for each silence.
     pub(super) fn mark(&mut self, machine: &str) {
         if let Some(own) = self.leases.get_mut(machine) {

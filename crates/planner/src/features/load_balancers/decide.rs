@@ -14,20 +14,34 @@ use crate::model::load_balancers::guest_service::{GuestService, ServiceStatus};
 /// Only the guest limits the number of refused Services, so their status is written in batches.
 const BATCH: usize = 5;
 
-pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+/// Moves traffic between the machines that pass `is_selected`.
+fn route(context: &Context<'_>, plan: &mut PlanBuilder, is_selected: impl Fn(&String) -> bool) {
     for (machine, labels) in backends::changes(context, &plan.withdrawn) {
-        plan.push(Action::LoadBalancer(LoadBalancerAction::SetBackend {
-            machine,
-            labels,
-        }));
+        if is_selected(&machine) {
+            let action = LoadBalancerAction::SetBackend { machine, labels };
+            plan.push(Action::LoadBalancer(action));
+        }
     }
     for (name, is_marked) in &context.observed.silent {
-        let machine = context.machines.get(name);
-        if !is_marked && machine.is_some_and(|m| silence::is_down(context, m)) {
+        if !is_marked && is_down(context, name) {
             let action = LoadBalancerAction::MarkPodsUnready(name.clone());
             plan.push(Action::LoadBalancer(action));
         }
     }
+}
+
+fn is_down(context: &Context<'_>, name: &String) -> bool {
+    let machine = context.machines.get(name);
+    machine.is_some_and(|machine| silence::is_down(context, machine))
+}
+
+/// The part of [`step`] that needs no list of the guest's Services.
+pub(crate) fn avoid_dead(context: &Context<'_>, plan: &mut PlanBuilder) {
+    route(context, plan, |name| is_down(context, name));
+}
+
+pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
+    route(context, plan, |_| true);
     if !context.observed.warming_up.is_empty() {
         plan.requeue_at(context.in_seconds(1), "backend probe");
     }

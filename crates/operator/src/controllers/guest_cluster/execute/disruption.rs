@@ -60,7 +60,7 @@ pub(super) async fn evict(
 }
 
 /// KubeVirt always sets labels and annotations on launcher Pods, so both maps exist.
-pub(super) fn serving_patch(pod: &Launcher, out_since: Option<Timestamp>) -> Value {
+fn serving_patch(pod: &Launcher, out_since: Option<Timestamp>) -> Value {
     let label = json_pointer::label(labels::ENDPOINT);
     let annotation = json_pointer::annotation(labels::LEFT_ENDPOINT);
     let meta = &pod.meta;

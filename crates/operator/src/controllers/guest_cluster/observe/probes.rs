@@ -46,7 +46,9 @@ pub(in crate::controllers::guest_cluster) async fn probe(
     // No response is expected while the first machine boots.
     let should_respond = initialised || has_ready_control_plane(observed);
     let stale = guests.states.take_stale(scope.key);
-    let settled = guests.states.is_settled(scope.key) && observed.infra.forced.is_empty();
+    let settled = guests.states.is_settled(scope.key)
+        && observed.infra.forced.is_empty()
+        && !state.kubelets.has_silent();
     let probes = &mut state.probes;
     if stale || is_due(probes, initialised, settled, time) {
         let init_finished = initialised || probes.init_finished;
