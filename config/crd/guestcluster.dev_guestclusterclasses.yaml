@@ -3029,6 +3029,8 @@ spec:
                         minimum: 0.0
                         pattern: ^(100|[1-9]?[0-9])%$
                         x-kubernetes-int-or-string: true
+                      paused:
+                        type: boolean
                     type: object
                   taints:
                     items:

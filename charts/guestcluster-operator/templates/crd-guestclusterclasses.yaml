@@ -3031,6 +3031,8 @@ spec:
                         minimum: 0.0
                         pattern: ^(100|[1-9]?[0-9])%$
                         x-kubernetes-int-or-string: true
+                      paused:
+                        type: boolean
                     type: object
                   taints:
                     items:

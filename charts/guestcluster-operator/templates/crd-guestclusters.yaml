@@ -81,7 +81,7 @@ spec:
                     pattern: ^[-A-Za-z0-9._:/@]+$
                     type: string
                   kubeProxy:
-                    description: "Set to false to leave out kube-proxy, for a CNI that replaces it. Default: true. Immutable."
+                    description: "Set to false to leave out kube-proxy, for a CNI that replaces it. A running guest stops it once\nall add-ons are ready. A guest that was created without it cannot get it. Default: true."
                     nullable: true
                     type: boolean
                   manifests:
@@ -147,8 +147,6 @@ spec:
                 x-kubernetes-validations:
                 - message: "flannel needs kube-proxy: with kubeProxy: false, set cni: None and supply a CNI that replaces it"
                   rule: "!has(self.kubeProxy) || self.kubeProxy || self.cni == 'None'"
-                - message: "kubeProxy is immutable, because only kubeadm init installs it: create a new cluster"
-                  rule: (!has(self.kubeProxy) || self.kubeProxy) == (!has(oldSelf.kubeProxy) || oldSelf.kubeProxy)
               backup:
                 description: "Encrypted backups of etcd, the CAs and this spec. Default: daily if `status.defaults` says so, as\nfor a new guest, and the profile is `Production`."
                 nullable: true
@@ -534,7 +532,7 @@ spec:
                     minimum: 0.0
                     type: integer
                   encryptionAtRest:
-                    description: "Encrypt the guest's Secrets in etcd with a generated key, which is stored in the Secret\n`<cluster>-encryption`. Immutable. Default: true if `status.defaults` says so, as for a new guest."
+                    description: "Encrypt the guest's Secrets in etcd with a generated key, which is stored in the Secret\n`<cluster>-encryption`. It can be turned on in a running guest, but not off. Default: true if\n`status.defaults` says so, as for a new guest."
                     nullable: true
                     type: boolean
                   endpoint:
@@ -585,7 +583,7 @@ spec:
                         - message: "endpoint.host must be reachable from the machines: use a DNS name or an IPv4 address that is not loopback, link-local or multicast"
                           rule: "isIP(self) ? ip(self).family() == 4 && ip(self).isGlobalUnicast() : !self.matches('(^|[.])localhost$')"
                       loadBalancerClass:
-                        description: "`loadBalancerClass` of the Service. Immutable."
+                        description: "`loadBalancerClass` of the Service. It changes only with `type`."
                         maxLength: 316
                         minLength: 1
                         nullable: true
@@ -613,7 +611,7 @@ spec:
                           rule: self.all(r, isCIDR(r))
                       type:
                         default: LoadBalancer
-                        description: "`LoadBalancer`, `NodePort`, `ClusterIP`, `VIP`, or `External` if you forward `host` and `port` to\nthe Service `<cluster>-api` yourself. Immutable once the guest has a machine."
+                        description: "`LoadBalancer`, `NodePort`, `ClusterIP`, `VIP`, or `External` if you forward `host` and `port` to\nthe Service `<cluster>-api` yourself. Once the guest has a machine, it can change only from\n`NodePort` or `ClusterIP` to `LoadBalancer`, with another `host` or none."
                         enum:
                         - LoadBalancer
                         - NodePort
@@ -660,7 +658,7 @@ spec:
                     - message: "loadBalancerClass and sourceRanges apply only to endpoint type LoadBalancer: remove them or change the type"
                       rule: self.type == 'LoadBalancer' || (!has(self.loadBalancerClass) && !has(self.sourceRanges))
                     - message: "loadBalancerClass is immutable, as it is on a Service: create a new cluster. To keep the guest's data, see \"Change an immutable field\" in docs/disaster-recovery.md"
-                      rule: "has(self.loadBalancerClass) ? (has(oldSelf.loadBalancerClass) && self.loadBalancerClass == oldSelf.loadBalancerClass) : !has(oldSelf.loadBalancerClass)"
+                      rule: "self.type != oldSelf.type || (has(self.loadBalancerClass) ? (has(oldSelf.loadBalancerClass) && self.loadBalancerClass == oldSelf.loadBalancerClass) : !has(oldSelf.loadBalancerClass))"
                     - message: "endpoint type VIP and vip go together: set both or neither"
                       rule: (self.type == 'VIP') == has(self.vip)
                     - message: "a VIP leads directly to an API server on port 6443: remove port"
@@ -2261,7 +2259,7 @@ spec:
                     maxItems: 64
                     type: array
                   hardened:
-                    description: "Apply the CIS Kubernetes Benchmark. That includes encryption at rest, so it can be changed only\non a guest with `controlPlane.encryptionAtRest`. A change replaces all machines."
+                    description: "Apply the CIS Kubernetes Benchmark. That includes encryption at rest, so it can be turned off only\nwith `controlPlane.encryptionAtRest`. A change replaces all machines."
                     type: boolean
                   kubeletCertificates:
                     description: The serving certificates of kubelets.
@@ -2276,7 +2274,7 @@ spec:
                     nullable: true
                     type: boolean
                   serviceAccountIssuer:
-                    description: "HTTPS URL in the `iss` claim of service account tokens. `{namespace}` and `{name}` stand for\nthe GuestCluster's. The ConfigMap `<cluster>-issuer` has the documents to serve there. Immutable."
+                    description: "HTTPS URL in the `iss` claim of service account tokens. `{namespace}` and `{name}` stand for\nthe GuestCluster's. The ConfigMap `<cluster>-issuer` has the documents to serve there.\nA running guest can get a first issuer, which then stays."
                     maxLength: 253
                     nullable: true
                     type: string
@@ -2304,7 +2302,7 @@ spec:
                 - message: "topology is immutable: create a new cluster. To keep the guest's data, see \"Change an immutable field\" in docs/disaster-recovery.md"
                   rule: self == oldSelf
               version:
-                description: "Kubernetes version of the guest, such as `v1.36.3`. A minor after v1.37 is accepted with a\nwarning. Required without a class. With one, it pins one of the class's versions, and a minor\nsuch as `v1.36` follows the newest patch that the class offers."
+                description: "Kubernetes version of the guest, such as `v1.36.3`. A minor after v1.37 is accepted with a\nwarning. Required without a class. With one, it pins one of the class's versions, and a minor\nsuch as `v1.36` follows the newest patch that the class offers. An upgrade may cross several minors."
                 maxLength: 20
                 type: string
                 x-kubernetes-validations:
@@ -3209,6 +3207,9 @@ spec:
                           minimum: 0.0
                           pattern: ^(100|[1-9]?[0-9])%$
                           x-kubernetes-int-or-string: true
+                        paused:
+                          description: "Keep outdated machines, as a closed maintenance window does. Machines that are repaired or added\nget the current settings."
+                          type: boolean
                       type: object
                       x-kubernetes-validations:
                       - message: "maxSurge and maxUnavailable cannot both be 0: set maxSurge: 1, or maxUnavailable: 1 if the hosts have no spare capacity"
@@ -3286,8 +3287,6 @@ spec:
               rule: self.profile != 'Lab' || !has(self.controlPlane.replicas) || self.controlPlane.replicas == 1
             - message: "credentials.rotation.step Drop must follow Sign of the same generation: set step: Sign, and renew your kubeconfigs and tokens first"
               rule: "!(has(self.credentials) && has(self.credentials.rotation)) || self.credentials.rotation.step != 'Drop' || (has(oldSelf.credentials) && has(oldSelf.credentials.rotation) && (self.credentials.rotation.generation < oldSelf.credentials.rotation.generation || (self.credentials.rotation.generation == oldSelf.credentials.rotation.generation && oldSelf.credentials.rotation.step != 'Trust')))"
-            - message: "security.serviceAccountIssuer is immutable, because a change would end every token: create a new cluster. If a class had set it, add classRef again, and set it in the edit that removes classRef. To keep the guest's data, see \"Change an immutable field\" in docs/disaster-recovery.md"
-              rule: "has(self.classRef) || has(oldSelf.classRef) || (has(self.security) && has(self.security.serviceAccountIssuer) ? self.security.serviceAccountIssuer : '') == (has(oldSelf.security) && has(oldSelf.security.serviceAccountIssuer) ? oldSelf.security.serviceAccountIssuer : '')"
             - message: "security.groupBindings needs the users' groups: set controlPlane.oidc.groupsClaim"
               rule: has(self.classRef) || !has(self.security) || !has(self.security.groupBindings) || size(self.security.groupBindings) == 0 || !has(self.controlPlane.oidc) || has(self.controlPlane.oidc.groupsClaim)
             - message: "controlPlane.auditWebhook needs an audit policy: set controlPlane.audit"
@@ -3802,6 +3801,9 @@ spec:
                 default: false
                 description: True once the first API server has responded. Only a restore resets it.
                 type: boolean
+              keepsKubeProxy:
+                description: "`spec.addons.kubeProxy` is false, but the guest still has the DaemonSet, so it can be true again."
+                type: boolean
               lastBackup:
                 description: "With `spec.backup`: when the newest completed backup started."
                 format: date-time
@@ -4244,6 +4246,13 @@ spec:
                     maxLength: 262144
                     nullable: true
                     type: string
+                  steps:
+                    description: "If those edits take several revisions: the ones that remain. The last is the spec."
+                    items:
+                      maxLength: 32768
+                      type: string
+                    maxItems: 10000
+                    type: array
                   storedIn:
                     description: The ControllerRevision that holds that spec, if it exceeds 128 KiB.
                     maxLength: 32768
@@ -4493,17 +4502,23 @@ spec:
         - message: "without the class's image, all machines would be replaced: set spec.image in the edit that removes classRef"
           rule: has(self.spec.classRef) || !has(oldSelf.spec.classRef) || has(self.spec.image) || !has(oldSelf.status) || !oldSelf.status.initialised || has(oldSelf.status.nodeImages)
         - fieldPath: .spec.controlPlane.endpoint
-          message: "endpoint type, port, gateway and vip are immutable once the guest has a machine, because kubeconfigs depend on them: change host, or create a new cluster. To keep the guest's data, see \"Change an immutable field\" in docs/disaster-recovery.md"
-          rule: "((has(self.spec.controlPlane.endpoint.gateway) ? has(oldSelf.spec.controlPlane.endpoint.gateway) && self.spec.controlPlane.endpoint.gateway == oldSelf.spec.controlPlane.endpoint.gateway : !has(oldSelf.spec.controlPlane.endpoint.gateway)) && (has(self.spec.controlPlane.endpoint.port) ? has(oldSelf.spec.controlPlane.endpoint.port) && self.spec.controlPlane.endpoint.port == oldSelf.spec.controlPlane.endpoint.port : !has(oldSelf.spec.controlPlane.endpoint.port)) && (has(self.spec.controlPlane.endpoint.type) ? has(oldSelf.spec.controlPlane.endpoint.type) && self.spec.controlPlane.endpoint.type == oldSelf.spec.controlPlane.endpoint.type : !has(oldSelf.spec.controlPlane.endpoint.type)) && (has(self.spec.controlPlane.endpoint.vip) ? has(oldSelf.spec.controlPlane.endpoint.vip) && self.spec.controlPlane.endpoint.vip == oldSelf.spec.controlPlane.endpoint.vip : !has(oldSelf.spec.controlPlane.endpoint.vip))) || !has(oldSelf.status) || (!oldSelf.status.initialised && !has(oldSelf.status.originalUID) && !has(oldSelf.status.restore) && size(oldSelf.status.controlPlane.machines) == 0 && oldSelf.status.workers.all(w, size(w.machines) == 0))"
+          message: "endpoint port, gateway and vip are immutable once the guest has a machine, because kubeconfigs depend on them: change host, or create a new cluster. To keep the guest's data, see \"Change an immutable field\" in docs/disaster-recovery.md"
+          rule: "((has(self.spec.controlPlane.endpoint.gateway) ? has(oldSelf.spec.controlPlane.endpoint.gateway) && self.spec.controlPlane.endpoint.gateway == oldSelf.spec.controlPlane.endpoint.gateway : !has(oldSelf.spec.controlPlane.endpoint.gateway)) && (has(self.spec.controlPlane.endpoint.port) ? has(oldSelf.spec.controlPlane.endpoint.port) && self.spec.controlPlane.endpoint.port == oldSelf.spec.controlPlane.endpoint.port : !has(oldSelf.spec.controlPlane.endpoint.port)) && (has(self.spec.controlPlane.endpoint.vip) ? has(oldSelf.spec.controlPlane.endpoint.vip) && self.spec.controlPlane.endpoint.vip == oldSelf.spec.controlPlane.endpoint.vip : !has(oldSelf.spec.controlPlane.endpoint.vip))) || !has(oldSelf.status) || (!oldSelf.status.initialised && !has(oldSelf.status.originalUID) && !has(oldSelf.status.restore) && size(oldSelf.status.controlPlane.machines) == 0 && oldSelf.status.workers.all(w, size(w.machines) == 0))"
         - fieldPath: .spec.network
           message: "podCIDR, serviceCIDR and overlayPort are immutable once the guest has a machine, because certificates and Nodes depend on them: create a new cluster"
           rule: "((has(self.spec.network.overlayPort) ? has(oldSelf.spec.network.overlayPort) && self.spec.network.overlayPort == oldSelf.spec.network.overlayPort : !has(oldSelf.spec.network.overlayPort)) && (has(self.spec.network.podCIDR) ? has(oldSelf.spec.network.podCIDR) && self.spec.network.podCIDR == oldSelf.spec.network.podCIDR : !has(oldSelf.spec.network.podCIDR)) && (has(self.spec.network.serviceCIDR) ? has(oldSelf.spec.network.serviceCIDR) && self.spec.network.serviceCIDR == oldSelf.spec.network.serviceCIDR : !has(oldSelf.spec.network.serviceCIDR))) || !has(oldSelf.status) || (!oldSelf.status.initialised && !has(oldSelf.status.originalUID) && !has(oldSelf.status.restore) && size(oldSelf.status.controlPlane.machines) == 0 && oldSelf.status.workers.all(w, size(w.machines) == 0))"
         - fieldPath: .spec.controlPlane
-          message: "encryptionAtRest is immutable, because API servers without the key could not read Secrets during the rollout: create a new cluster. To keep the guest's data, see \"Change an immutable field\" in docs/disaster-recovery.md"
-          rule: "(has(self.spec.controlPlane.encryptionAtRest) ? self.spec.controlPlane.encryptionAtRest : has(oldSelf.status) && has(oldSelf.status.defaults) && 'controlPlane.encryptionAtRest=true' in oldSelf.status.defaults) == (has(oldSelf.spec.controlPlane.encryptionAtRest) ? oldSelf.spec.controlPlane.encryptionAtRest : has(oldSelf.status) && has(oldSelf.status.defaults) && 'controlPlane.encryptionAtRest=true' in oldSelf.status.defaults)"
+          message: "encryptionAtRest, which security.hardened includes, cannot be turned off: set controlPlane.encryptionAtRest: true. It can be turned on once the guest runs, and not in the edit that requests a restore"
+          rule: "has(self.spec.classRef) || has(oldSelf.spec.classRef) || ((has(self.spec.security) && has(self.spec.security.hardened) && self.spec.security.hardened) || (has(self.spec.controlPlane.encryptionAtRest) ? self.spec.controlPlane.encryptionAtRest : has(oldSelf.status) && has(oldSelf.status.defaults) && 'controlPlane.encryptionAtRest=true' in oldSelf.status.defaults)) == ((has(oldSelf.spec.security) && has(oldSelf.spec.security.hardened) && oldSelf.spec.security.hardened) || (has(oldSelf.spec.controlPlane.encryptionAtRest) ? oldSelf.spec.controlPlane.encryptionAtRest : has(oldSelf.status) && has(oldSelf.status.defaults) && 'controlPlane.encryptionAtRest=true' in oldSelf.status.defaults)) || (has(oldSelf.status) && has(oldSelf.status.revision) && ((((has(self.spec.security) && has(self.spec.security.hardened) && self.spec.security.hardened) || (has(self.spec.controlPlane.encryptionAtRest) ? self.spec.controlPlane.encryptionAtRest : has(oldSelf.status) && has(oldSelf.status.defaults) && 'controlPlane.encryptionAtRest=true' in oldSelf.status.defaults)) && !(has(self.spec.restore) && (!has(oldSelf.spec.restore) || self.spec.restore.id != oldSelf.spec.restore.id))) || (has(oldSelf.status.revision.waiting) && 'controlPlane.encryptionAtRest' in oldSelf.status.revision.waiting)))"
         - fieldPath: .spec
-          message: "security.hardened includes encryption at rest, which is immutable: keep its value, or create a new cluster. The plugin's create leaves it out with --no-hardening. If a class had set it, add classRef again, and set it in the edit that removes classRef. To keep the guest's data, see \"Change an immutable field\" in docs/disaster-recovery.md"
-          rule: "has(self.spec.classRef) || has(oldSelf.spec.classRef) || (has(self.spec.security) && has(self.spec.security.hardened) && self.spec.security.hardened) == (has(oldSelf.spec.security) && has(oldSelf.spec.security.hardened) && oldSelf.spec.security.hardened) || (has(oldSelf.spec.controlPlane.encryptionAtRest) ? oldSelf.spec.controlPlane.encryptionAtRest : has(oldSelf.status) && has(oldSelf.status.defaults) && 'controlPlane.encryptionAtRest=true' in oldSelf.status.defaults)"
+          message: security.serviceAccountIssuer cannot be changed or removed, because that would end every token. A first one can be set once the guest runs, and not in the edit that requests a restore. To keep the guest's data, see "Change an immutable field" in docs/disaster-recovery.md
+          rule: "has(self.spec.classRef) || has(oldSelf.spec.classRef) || (has(self.spec.security) && has(self.spec.security.serviceAccountIssuer) ? self.spec.security.serviceAccountIssuer : '') == (has(oldSelf.spec.security) && has(oldSelf.spec.security.serviceAccountIssuer) ? oldSelf.spec.security.serviceAccountIssuer : '') || (has(oldSelf.status) && has(oldSelf.status.revision) && ((((has(oldSelf.spec.security) && has(oldSelf.spec.security.serviceAccountIssuer) ? oldSelf.spec.security.serviceAccountIssuer : '') == '') && !(has(self.spec.restore) && (!has(oldSelf.spec.restore) || self.spec.restore.id != oldSelf.spec.restore.id))) || (has(oldSelf.status.revision.waiting) && 'security.serviceAccountIssuer' in oldSelf.status.revision.waiting)))"
+        - fieldPath: .spec.controlPlane.endpoint
+          message: once the guest has a machine, the endpoint type can change only from NodePort or ClusterIP to LoadBalancer, in an edit that removes host or names the load balancer in it. To keep the guest's data, see "Change an immutable field" in docs/disaster-recovery.md
+          rule: (self.spec.controlPlane.endpoint.type) == (oldSelf.spec.controlPlane.endpoint.type) || (has(oldSelf.status) && has(oldSelf.status.revision) && (((oldSelf.spec.controlPlane.endpoint.type in ['NodePort', 'ClusterIP'] && self.spec.controlPlane.endpoint.type == 'LoadBalancer' && (!has(self.spec.controlPlane.endpoint.host) || !has(oldSelf.spec.controlPlane.endpoint.host) || self.spec.controlPlane.endpoint.host != oldSelf.spec.controlPlane.endpoint.host)) && !(has(self.spec.restore) && (!has(oldSelf.spec.restore) || self.spec.restore.id != oldSelf.spec.restore.id))) || (has(oldSelf.status.revision.waiting) && 'controlPlane.endpoint.type' in oldSelf.status.revision.waiting))) || !has(oldSelf.status) || (!oldSelf.status.initialised && !has(oldSelf.status.originalUID) && !has(oldSelf.status.restore) && size(oldSelf.status.controlPlane.machines) == 0 && oldSelf.status.workers.all(w, size(w.machines) == 0))
+        - fieldPath: .spec.addons
+          message: kubeProxy cannot be turned on in a guest that lacks its DaemonSet, because only kubeadm init installs it. It can be turned off once the guest runs, and not in the edit that requests a restore
+          rule: (!has(self.spec.addons.kubeProxy) || self.spec.addons.kubeProxy) == (!has(oldSelf.spec.addons.kubeProxy) || oldSelf.spec.addons.kubeProxy) || (has(oldSelf.status) && has(oldSelf.status.revision) && (((!has(oldSelf.spec.addons.kubeProxy) || oldSelf.spec.addons.kubeProxy) && !(has(self.spec.restore) && (!has(oldSelf.spec.restore) || self.spec.restore.id != oldSelf.spec.restore.id))) || (has(oldSelf.status.revision.waiting) && 'addons.kubeProxy' in oldSelf.status.revision.waiting))) || (has(oldSelf.status) && has(oldSelf.status.keepsKubeProxy))
         - message: "the name is used in hostnames: it must have at most 30 lowercase letters, digits or '-', start with a letter and end with a letter or digit"
           rule: self.metadata.name.size() <= 30 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
     served: true

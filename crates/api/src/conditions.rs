@@ -226,8 +226,10 @@ documented! {
     RepairLimit,
     /// A machine's VM has the annotation `guestcluster.dev/unmanaged=true`.
     HandedOver,
-    /// The running Kubernetes version cannot be upgraded directly to `spec.version`.
+    /// The running Kubernetes version cannot be upgraded to `spec.version`, or a kubelet would fall too far behind.
     VersionSkew,
+    /// The next step of an edit needs manual intervention, for example because Pod Security would refuse Pods.
+    StepBlocked,
     /// A user or the platform stopped a machine. The operator leaves it stopped.
     StoppedByUser,
     /// `spec.paused` is true.
@@ -370,7 +372,7 @@ documented! {
     CertificateDenied,
     /// A guest cannot be taken back, because an annotation of its Secrets is unreadable.
     RecordDamaged,
-    /// Outdated machines wait for the maintenance window, or for the end of a freeze.
+    /// Outdated machines wait for the maintenance window, or for the end of a freeze or of their pool's pause.
     AwaitingWindow,
     /// A machine is being restarted on request.
     Restarting,

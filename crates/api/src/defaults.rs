@@ -38,7 +38,7 @@ pub struct Defaults(Vec<&'static str>);
 impl Defaults {
     /// Returns those to record before the first machine of a guest with this spec.
     pub fn for_new_guest(spec: &GuestClusterSpec) -> Self {
-        // Encryption is immutable, so it must not begin when this flag is removed.
+        // The owner has other keys, so ours must not take over when this flag is removed.
         let declines = has_flag(spec, "encryption-provider-config");
         Self::named(|entry| entry != ENCRYPTION || !declines)
     }
@@ -69,6 +69,11 @@ impl Defaults {
     /// Returns whether this operator has the default that one of the [`Self::paths`] names.
     pub fn is_known(recorded: &str) -> bool {
         ALL.iter().any(|own| path(own) == recorded)
+    }
+
+    /// Returns whether the guest has this entry.
+    pub fn has(&self, entry: &str) -> bool {
+        self.0.contains(&entry)
     }
 
     /// Returns whether the guest has none.

@@ -38,6 +38,8 @@ pub const TEMPLATE_HASH: &str = "guestcluster.dev/template-hash";
 pub const UNMANAGED: &str = "guestcluster.dev/unmanaged";
 /// Annotation on a VM or guest Node, with any value: remove this machine first when scaling down.
 pub const DELETE_MACHINE: &str = "cluster.x-k8s.io/delete-machine";
+/// Annotation of the control-plane VMs of a step: the settings that they accept, but do not use yet.
+pub const ACCEPTS_ONLY: &str = "guestcluster.dev/accepts-only";
 /// GuestCluster annotation: while `true`, drift that predates an operator upgrade is repaired too.
 pub const REPAIR_DRIFT: &str = "guestcluster.dev/repair-drift";
 /// GuestCluster annotation: the guest goes on without its missing settings. `Accepted` gives the value.

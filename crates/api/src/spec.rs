@@ -21,6 +21,7 @@ mod machine;
 mod maintenance;
 mod network;
 mod node;
+mod one_way;
 mod rollout;
 pub(crate) mod schema;
 mod secondary_network;
@@ -83,13 +84,15 @@ pub use volumes::{GuestStorageClass, Volumes};
         .message("without the class's image, all machines would be replaced: set spec.image in the edit \
              that removes classRef"),
     validation = crate::updates::fixed_by_first_machine("controlPlane.endpoint",
-        &or_recreate("endpoint type, port, gateway and vip are immutable once the guest has a machine, \
+        &or_recreate("endpoint port, gateway and vip are immutable once the guest has a machine, \
          because kubeconfigs depend on them: change host, or create a new cluster")),
     validation = crate::updates::fixed_by_first_machine("network",
         "podCIDR, serviceCIDR and overlayPort are immutable once the guest has a machine, because \
          certificates and Nodes depend on them: create a new cluster"),
-    validation = security::same_encryption(),
-    validation = security::same_encryption_with_hardening(),
+    validation = one_way::encryption(),
+    validation = one_way::issuer(),
+    validation = one_way::endpoint_type(),
+    validation = one_way::kube_proxy(),
     validation = Rule::new("self.metadata.name.size() <= 30 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
         .message("the name is used in hostnames: it must have at most 30 lowercase letters, digits or \
              '-', start with a letter and end with a letter or digit"),
@@ -100,7 +103,6 @@ pub use volumes::{GuestStorageClass, Volumes};
     .message("profile Lab allows only one control-plane machine: set controlPlane.replicas: 1, or \
          profile: Production"))]
 #[x_kube(validation = credentials::no_skipped_step())]
-#[x_kube(validation = security::same_issuer())]
 #[x_kube(validation = security::has_groups_claim())]
 #[x_kube(validation = security::has_audit_policy())]
 #[serde(rename_all = "camelCase", remote = "Self")]
@@ -130,7 +132,7 @@ pub struct GuestClusterSpec {
 
     /// Kubernetes version of the guest, such as `v1.36.3`. A minor after v1.37 is accepted with a
     /// warning. Required without a class. With one, it pins one of the class's versions, and a minor
-    /// such as `v1.36` follows the newest patch that the class offers.
+    /// such as `v1.36` follows the newest patch that the class offers. An upgrade may cross several minors.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = 20))]
     #[x_kube(validation = Rule::new("self.matches('^v1[.](3[1-9]|[4-9][0-9])([.](0|[1-9][0-9]*))?$')")

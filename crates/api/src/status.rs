@@ -116,6 +116,9 @@ pub struct GuestClusterStatus {
     /// State of each add-on. A removed add-on is listed until its objects are pruned.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub addons: Vec<AddonStatus>,
+    /// `spec.addons.kubeProxy` is false, but the guest still has the DaemonSet, so it can be true again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_kube_proxy: bool,
     /// The node images that the operator has baked and keeps for this guest, one for each version.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub node_images: Vec<NodeImageStatus>,

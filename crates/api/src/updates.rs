@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use crate::spec::GuestClusterSpec;
+use crate::status::{GuestClusterStatus, Revision};
 
 /// The effect of an edit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,17 +21,20 @@ pub enum Effect {
     Rollout,
     /// The field requests an operation.
     Request,
+    /// One direction is allowed: see [`is_forward`].
+    OneWay,
     /// The API server rejects the edit.
     Immutable,
 }
 
 impl Effect {
     /// All effects, in the order of the reference page.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::InPlace,
         Self::Policy,
         Self::Rollout,
         Self::Request,
+        Self::OneWay,
         Self::Immutable,
     ];
 
@@ -52,6 +56,7 @@ impl Effect {
             Self::Policy => "applied in place: governs what the operator does from then on",
             Self::Rollout => "replaces the affected machines, and waits with them",
             Self::Request => "requests an operation that replaces machines; see the field",
+            Self::OneWay => "can change in one direction; see the field",
             Self::Immutable => "refused",
         }
     }
@@ -63,24 +68,25 @@ impl Effect {
             Self::Policy => POLICY,
             Self::Rollout => ROLLOUT,
             Self::Request => &["credentials.rotation", "restore", "rolloutAfter"],
+            Self::OneWay => ONE_WAY,
             Self::Immutable => IMMUTABLE,
         }
     }
 }
 
 /// Immutable fields that can keep a guest from getting its first machine. They can be corrected while
-/// [`awaits_first_machine`](crate::status::GuestClusterStatus::awaits_first_machine) holds.
+/// [`GuestClusterStatus::awaits_first_machine`] holds.
 pub const CORRECTABLE: &[&str] = &[
     "controlPlane.endpoint.gateway",
     "controlPlane.endpoint.port",
-    "controlPlane.endpoint.type",
+    ENDPOINT_TYPE,
     "controlPlane.endpoint.vip",
     "network.overlayPort",
     "network.podCIDR",
     "network.serviceCIDR",
 ];
 
-impl crate::status::GuestClusterStatus {
+impl GuestClusterStatus {
     /// Returns whether no machine, existing or reserved, and no restored data depends on the spec.
     pub fn awaits_first_machine(&self) -> bool {
         !self.initialised
@@ -92,7 +98,7 @@ impl crate::status::GuestClusterStatus {
 }
 
 /// The same in CEL. Without a status, an edit is like creating the object with the new value.
-const AWAITS_FIRST_MACHINE: &str = "!has(oldSelf.status) || (!oldSelf.status.initialised \
+pub(crate) const AWAITS_FIRST_MACHINE: &str = "!has(oldSelf.status) || (!oldSelf.status.initialised \
     && !has(oldSelf.status.originalUID) && !has(oldSelf.status.restore) \
     && size(oldSelf.status.controlPlane.machines) == 0 \
     && oldSelf.status.workers.all(w, size(w.machines) == 0))";
@@ -104,6 +110,7 @@ pub(crate) fn fixed_by_first_machine(parent: &str, message: &str) -> kube::core:
         format!("(has({new}) ? has({old}) && {new} == {old} : !has({old}))")
     };
     let fields = CORRECTABLE.iter().filter(|path| path.starts_with(parent));
+    let fields = fields.filter(|path| IMMUTABLE.contains(path));
     let unchanged = fields.map(unchanged).collect::<Vec<_>>().join(" && ");
     kube::core::Rule::new(format!("({unchanged}) || {AWAITS_FIRST_MACHINE}"))
         .message(message)
@@ -204,41 +211,100 @@ const ROLLOUT: &[&str] = &[
     "workers[].size",
 ];
 
-/// An immutable field that is left out of a guest's record unless it is set.
+/// A one-way field that is left out of a guest's record unless it is set.
 pub const ISSUER: &str = "security.serviceAccountIssuer";
+/// A one-way field that `security.hardened` sets too.
+pub const ENCRYPTION: &str = "controlPlane.encryptionAtRest";
+/// A one-way field.
+pub const ENDPOINT_TYPE: &str = "controlPlane.endpoint.type";
+/// A one-way field that changes only with [`ENDPOINT_TYPE`].
+const ENDPOINT_CLASS: &str = "controlPlane.endpoint.loadBalancerClass";
+/// The only one-way field that replaces no machine.
+pub const KUBE_PROXY: &str = "addons.kubeProxy";
+
+const ONE_WAY: &[&str] = &[
+    KUBE_PROXY,
+    ENCRYPTION,
+    ENDPOINT_CLASS,
+    ENDPOINT_TYPE,
+    ISSUER,
+];
 
 const IMMUTABLE: &[&str] = &[
-    "addons.kubeProxy",
-    "controlPlane.encryptionAtRest",
     "controlPlane.endpoint.gateway",
-    "controlPlane.endpoint.loadBalancerClass",
     "controlPlane.endpoint.port",
-    "controlPlane.endpoint.type",
     "controlPlane.endpoint.vip",
     "network.dnsDomain",
     "network.machine",
     "network.overlayPort",
     "network.podCIDR",
     "network.serviceCIDR",
-    ISSUER,
     "tenant",
     "topology",
 ];
 
-/// Returns the value of each immutable field, by path. The default tenant is the `namespace`.
-pub fn immutable_values(spec: &GuestClusterSpec, namespace: &str) -> BTreeMap<&'static str, Value> {
+/// The value of each immutable and one-way field, by path.
+pub type FixedValues = BTreeMap<&'static str, Value>;
+
+/// Returns the values of a spec. The default tenant is the `namespace`.
+pub fn immutable_values(spec: &GuestClusterSpec, namespace: &str) -> FixedValues {
     let mut all = json!(spec);
     all["tenant"] = json!(spec.tenant.as_deref().unwrap_or(namespace));
     all["addons"]["kubeProxy"] = json!(spec.addons.kube_proxy != Some(false));
     all["controlPlane"]["encryptionAtRest"] = json!(spec.encrypts_at_rest());
     all["topology"] = json!(spec.topology);
     let value = |path: &str| path.split('.').fold(&all, |value, key| &value[key]).clone();
-    IMMUTABLE.iter().map(|path| (*path, value(path))).collect()
+    let paths = IMMUTABLE.iter().chain(ONE_WAY);
+    paths.map(|path| (*path, value(path))).collect()
+}
+
+/// Returns whether a running guest can take this change of one of the [`immutable_values`].
+pub fn is_forward(path: &str, old: &FixedValues, new: &FixedValues) -> bool {
+    match path {
+        KUBE_PROXY => new[path] == false,
+        ENCRYPTION => new[path] == true,
+        ISSUER => old[path].is_null(),
+        ENDPOINT_TYPE | ENDPOINT_CLASS => {
+            matches!(old[ENDPOINT_TYPE].as_str(), Some("NodePort" | "ClusterIP"))
+                && new[ENDPOINT_TYPE] == "LoadBalancer"
+        }
+        _ => false,
+    }
+}
+
+/// Returns the first field whose change admission refuses. An edit can be withdrawn while it waits.
+pub fn refused(
+    old: &FixedValues,
+    new: &FixedValues,
+    status: &GuestClusterStatus,
+) -> Option<&'static str> {
+    let is_allowed = |path: &str| {
+        let is_possible = |revision: &Revision| {
+            is_forward(path, old, new) || revision.waiting.iter().any(|own| own == path)
+        };
+        old[path] == new[path]
+            || (CORRECTABLE.contains(&path) && status.awaits_first_machine())
+            || (path == KUBE_PROXY && status.keeps_kube_proxy)
+            || status.revision.as_deref().is_some_and(is_possible)
+    };
+    old.keys().copied().find(|path| !is_allowed(path))
+}
+
+/// The same in CEL, for one field. `value` reads it from `self` or `oldSelf`. A failed restore could
+/// not revert the edit, so the two must not come together.
+pub(crate) fn one_way(path: &str, value: impl Fn(&str) -> String, is_forward: &str) -> String {
+    let (new, old, revision) = (value("self"), value("oldSelf"), "oldSelf.status.revision");
+    let restores = "has(self.spec.restore) && \
+        (!has(oldSelf.spec.restore) || self.spec.restore.id != oldSelf.spec.restore.id)";
+    format!(
+        "({new}) == ({old}) || (has(oldSelf.status) && has({revision}) && ((({is_forward}) && !({restores})) \
+         || (has({revision}.waiting) && '{path}' in {revision}.waiting)))"
+    )
 }
 
 /// Returns what a message about one of the [`immutable_values`] must add.
 pub fn hint(path: &str) -> &'static str {
-    if path == "controlPlane.encryptionAtRest" {
+    if path == ENCRYPTION {
         " (spec.security.hardened includes it)"
     } else {
         ""

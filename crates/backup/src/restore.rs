@@ -59,9 +59,14 @@ pub fn saved_cluster(header: &Header) -> Result<GuestCluster, Error> {
         .map_err(|error| Error::Damaged(format!("its GuestCluster is invalid: {error}")))
 }
 
-/// Returns the effective spec in a backup.
+/// Returns the spec that the guest in a backup ran. An edit that waited says nothing of its data.
 pub(crate) fn saved_spec(saved: &GuestCluster) -> Cow<'_, GuestClusterSpec> {
-    saved.effective_spec().unwrap_or(Cow::Borrowed(&saved.spec))
+    let revision =
+        || serde_json::from_str(saved.status.as_ref()?.revision.as_ref()?.spec.as_ref()?).ok();
+    revision()
+        .map(Cow::Owned)
+        .or_else(|| saved.effective_spec())
+        .unwrap_or(Cow::Borrowed(&saved.spec))
 }
 
 /// Returns the highest ordinal that each pool has used.
@@ -132,7 +137,7 @@ fn check(header: &Header, task: &SnapshotTask, digests: &KeyDigests) -> Result<(
         saved_cluster(header).is_ok_and(|saved| !saved_spec(&saved).encrypts_at_rest());
     // First, so that no message describes another guest.
     for (secret, keys) in digests {
-        // The guest got this key when it was recreated, and still reads unencrypted data.
+        // The guest got this key later, and still reads unencrypted data.
         if is_unencrypted && *secret == encryption {
             continue;
         }

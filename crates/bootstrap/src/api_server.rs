@@ -6,6 +6,7 @@ use guestcluster_api::spec::AuditWebhook;
 use guestcluster_pki::EncryptionKey;
 use serde_json::{Map, Value, json};
 
+use crate::patches::{SUFFIX, patch_file};
 use crate::{NodeFile, hardening};
 
 /// Where the public keys are, below the URL of a service account issuer.
@@ -33,6 +34,8 @@ pub struct ApiServerOptions {
     pub oidc_ca: Option<String>,
     /// Secrets are encrypted in etcd.
     pub encryption_at_rest: bool,
+    /// With `encryption_at_rest`: other API servers may lack the key, so Secrets are written without it.
+    pub only_decrypts: bool,
     /// Required to render user-data with `encryption_at_rest`.
     pub encryption_key: Option<EncryptionKey>,
     /// Keys of other generations, which only decrypt.
@@ -45,6 +48,8 @@ pub struct ApiServerOptions {
     pub is_only_server: bool,
     /// The issuer of service account tokens. Default: kubeadm's.
     pub issuer: Option<String>,
+    /// An issuer whose tokens are accepted too.
+    pub other_issuer: Option<String>,
 }
 
 impl ApiServerOptions {
@@ -123,13 +128,15 @@ impl ApiServerOptions {
         if let Some(ca) = &self.oidc_ca {
             files.push(NodeFile::new(OIDC_CA, "0644", ca.as_str()));
         }
+        files.extend(self.other_issuer.as_deref().map(accept_issuer));
         if let Some(key) = &self.encryption_key {
             // secretbox, unlike aesgcm, needs no rotation after a number of writes.
             // All keys have one name, so that the current one is enough to read rewritten Secrets.
             let providers = std::iter::once(key).chain(&self.decryption_keys).map(|key| {
                 json!({ "secretbox": { "keys": [{ "name": "key1", "secret": key.expose_base64().as_str() }] } })
             });
-            let providers: Value = providers.chain([json!({ "identity": {} })]).collect();
+            let mut providers: Vec<_> = providers.chain([json!({ "identity": {} })]).collect();
+            providers.rotate_right(self.only_decrypts.into());
             let config = json!({
                 "apiVersion": "apiserver.config.k8s.io/v1",
                 "kind": "EncryptionConfiguration",
@@ -142,6 +149,13 @@ impl ApiServerOptions {
         }
         files
     }
+}
+
+/// The first issuer signs, and some releases of kubeadm sort repeated flags by value.
+fn accept_issuer(issuer: &str) -> NodeFile {
+    let flag = format!("--service-account-issuer={issuer}");
+    let patch = json!([{ "op": "add", "path": "/spec/containers/0/command/-", "value": flag }]);
+    patch_file(&format!("kube-apiserver-issuer{SUFFIX}+json.json"), &patch)
 }
 
 fn webhook_files(webhook: &AuditWebhook) -> Vec<NodeFile> {

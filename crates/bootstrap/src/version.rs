@@ -18,6 +18,11 @@ impl Version {
     /// Minors whose kubeadm is known to read `v1beta4`. Later ones parse too.
     pub const SUPPORTED_MINORS: RangeInclusive<u16> = 31..=37;
 
+    /// The releases through which an upgrade passes, unless a class offers others.
+    pub const KNOWN: [&str; 6] = [
+        "v1.32.13", "v1.33.13", "v1.34.4", "v1.35.12", "v1.36.8", "v1.37.3",
+    ];
+
     /// Returns the minor version.
     pub const fn minor(self) -> u16 {
         self.minor

@@ -3,10 +3,11 @@
 use anyhow::Result;
 use clap::Args;
 use guestcluster_api::labels;
+use guestcluster_api::spec::EndpointType;
 use guestcluster_planner::model::desired::Identity;
 use guestcluster_planner::model::history::{CHANGE_CAUSE, Content, DIGEST, FIELD_MANAGER};
 use guestcluster_planner::model::resolved::ResolvedGuest;
-use guestcluster_planner::model::revision::halves::machines;
+use guestcluster_planner::model::revision::halves::{machines, with_one_way_of};
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::ListParams;
@@ -95,6 +96,15 @@ pub async fn read(client: &Client, guest: &ResolvedGuest) -> Result<Vec<Revision
         }
     }
     all.sort_by_key(|own| own.number);
+    // Release 0.3.0 left the endpoint's type out. One of these never follows another type.
+    let mut later = guest.running.control_plane.endpoint.type_;
+    for revision in all.iter_mut().rev() {
+        let own = &mut revision.content.spec.control_plane.endpoint.type_;
+        if matches!(later, EndpointType::NodePort | EndpointType::ClusterIp) {
+            *own = later;
+        }
+        later = *own;
+    }
     Ok(all)
 }
 
@@ -106,9 +116,11 @@ fn history(guest: &ResolvedGuest, revisions: &[Revision]) -> History {
             .zip(earlier)
             .map(|(own, before)| entry(own, before))
             .collect(),
-        waiting: guest
-            .candidate()
-            .map_or_default(|new| diff::changes(&machines(&guest.running), &machines(new))),
+        waiting: guest.candidate().map_or_default(|_| {
+            let [old, new] =
+                [&guest.running, guest.newest()].map(|spec| with_one_way_of(machines(spec), spec));
+            diff::changes(&old, &new)
+        }),
     }
 }
 

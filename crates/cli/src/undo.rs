@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::Args;
+use guestcluster_api::labels::ACCEPTS_ONLY;
 use guestcluster_api::operations::Activity;
 use guestcluster_api::restore::Edit;
 use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
@@ -9,7 +10,8 @@ use guestcluster_planner::fleet::preview::{Change, preview};
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_planner::model::history::CHANGE_CAUSE;
 use guestcluster_planner::model::resolved::ResolvedGuest;
-use guestcluster_planner::model::revision::halves::{grown, join, machines};
+use guestcluster_planner::model::revision::halves::{grown, join, machines, with_one_way_of};
+use guestcluster_planner::model::revision::staged::accepted_only;
 use guestcluster_runtime::clock::now;
 use guestcluster_runtime::store::NamespacedName;
 use kube::api::{Patch, PatchParams};
@@ -98,29 +100,28 @@ fn target(
     revisions: &[Revision],
     number: Option<i64>,
 ) -> Result<(String, GuestClusterSpec)> {
-    ensure!(
-        guest.restore_edit() == Edit::None,
-        "the spec has the edit of a restore: revert it with restore --cancel"
-    );
     let has_class = guest.requested.class_ref.is_some();
     let as_written = |mut spec| {
         guest.defaults().omit(&mut spec, &guest.requested);
         spec
     };
     let drops_waiting = number.is_none() && guest.candidate().is_some();
+    ensure_possible(guest, drops_waiting)?;
+    let running = as_written(GuestClusterSpec::clone(&guest.running));
     // A recreated guest has no stored revision until its control plane runs.
     if drops_waiting && !has_class {
-        let running = as_written(GuestClusterSpec::clone(&guest.running));
-        return Ok((
-            "the running revision".to_owned(),
-            join(&guest.requested, &running),
-        ));
+        let spec = with_one_way_of(join(&guest.requested, &running), &running);
+        return Ok(("the running revision".to_owned(), spec));
     }
+    let kept = if drops_waiting {
+        &running
+    } else {
+        &*guest.requested
+    };
     let written = |own: &Revision| {
-        own.content
-            .requested
-            .clone()
-            .unwrap_or_else(|| as_written(own.content.spec.clone()))
+        let stored = own.content.requested.clone();
+        let spec = stored.unwrap_or_else(|| as_written(own.content.spec.clone()));
+        forward_only(spec, kept)
     };
     let current = machines(&guest.requested);
     let mut newest_first = revisions.iter().rev();
@@ -131,7 +132,10 @@ fn target(
                 anyhow!("revision {number} is not stored: see kubectl guestcluster history")
             })?,
         None => newest_first
-            .find(|own| written(own) != current)
+            .find(|own| {
+                machines(&join(&guest.requested, &written(own))) != current
+                    || (drops_waiting && own.content.requested.is_some())
+            })
             .context("no stored revision has another spec")?,
     };
     let goal = format!("revision {}", revision.number);
@@ -151,7 +155,28 @@ fn target(
             .clone_from(&guest.running.security.group_bindings);
         spec = grown(spec, &guest.running);
     }
-    Ok((goal, join(&guest.requested, &spec)))
+    let mut spec = join(&guest.requested, &spec);
+    (spec.security.service_account_issuer).clone_from(&kept.security.service_account_issuer);
+    Ok((goal, spec))
+}
+
+fn ensure_possible(guest: &ResolvedGuest, drops_waiting: bool) -> Result<()> {
+    ensure!(
+        guest.restore_edit() == Edit::None,
+        "the spec has the edit of a restore: revert it with restore --cancel"
+    );
+    ensure!(
+        !drops_waiting || accepted_only(&guest.running).is_none(),
+        "the edit has begun, and its steps only go forward: edit the spec to change anything else"
+    );
+    Ok(())
+}
+
+/// A step counts as the edit that it led to, and encryption stays as it is in `kept`.
+fn forward_only(mut spec: GuestClusterSpec, kept: &GuestClusterSpec) -> GuestClusterSpec {
+    spec.control_plane.machine.annotations.remove(ACCEPTS_ONLY);
+    spec.control_plane.encryption_at_rest = kept.control_plane.encryption_at_rest;
+    spec
 }
 
 /// Shows the cost, and fails if the API server or the operator would refuse the patch.

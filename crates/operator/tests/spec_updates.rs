@@ -11,7 +11,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use guestcluster_api::conditions::Reason;
 use guestcluster_api::defaults::Defaults;
 use guestcluster_api::spec::{GuestCluster, GuestClusterSpec};
-use guestcluster_api::updates::Effect;
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_api::updates::{Effect, KUBE_PROXY, immutable_values, refused};
 use guestcluster_envtest::{Server, tools};
 use guestcluster_planner::model::desired::{Desired, Settings};
 use guestcluster_simulator::build::cluster;
@@ -92,6 +93,13 @@ async fn check(api: &Api<DynamicObject>, field: &Field) -> Result<()> {
             ..PostParams::default()
         };
         let name = before.metadata.name.as_ref().unwrap();
+        let [old, new] = [before, after].map(|object| immutable_values(&filled(object), ""));
+        let expected = match expected {
+            Effect::OneWay if refused(&old, &new, &running()).is_some() => Effect::Immutable,
+            Effect::OneWay if field.path.ends_with(KUBE_PROXY) => Effect::InPlace,
+            Effect::OneWay => Effect::Rollout,
+            other => other,
+        };
         let actual = match api.replace(name, &dry_run, &edited).await {
             Ok(_) => simulate(spec(before), spec(after), expected).context(verb)?,
             Err(kube::Error::Api(status)) if status.code == 422 => Effect::Immutable,
@@ -114,12 +122,19 @@ async fn create(api: &Api<DynamicObject>, spec: &Value) -> Result<DynamicObject>
         .create(&PostParams::default(), &object)
         .await?
         .name_any();
-    let running = Patch::Merge(
-        json!({ "status": { "initialised": true, "defaults": Defaults::named(|_| true).entries() } }),
-    );
+    let running = Patch::Merge(json!({ "status": running() }));
     Ok(api
         .patch_status(&name, &PatchParams::default(), &running)
         .await?)
+}
+
+fn running() -> GuestClusterStatus {
+    GuestClusterStatus {
+        initialised: true,
+        defaults: Defaults::named(|_| true).entries(),
+        revision: Some(Box::default()),
+        ..GuestClusterStatus::default()
+    }
 }
 
 fn spec(object: &DynamicObject) -> GuestClusterSpec {

@@ -40,6 +40,7 @@ pub(crate) mod silence;
 pub(crate) mod spread;
 pub(crate) mod stand_in;
 pub(crate) mod standby;
+pub mod steps;
 pub(crate) mod verdict;
 pub(crate) mod window;
 

@@ -65,6 +65,7 @@ const STEPS: &[(Option<Activity>, Step)] = &[
     (Some(Activity::Resume), hibernation::decide::resume),
     (Some(Activity::Hibernation), hibernation::decide::step),
     (Some(Activity::AddonSync), addons::step),
+    (Some(Activity::AddonSync), addons::kube_proxy::step),
     (Some(Activity::Provisioning), join::step),
     (Some(Activity::Provisioning), boot_record::step),
     (Some(Activity::Routing), disruption::lost_address::step),
@@ -210,6 +211,8 @@ fn finalizer(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
 fn report_held_upgrade(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     if let Some(error) = candidate_error(context.desired, context.observed, context.previous) {
         plan.block_on_user(error.reason, error.message);
+    } else {
+        promotion::report_hold(context, plan);
     }
     let mut blockers = context.creation_blockers.values();
     if let Some(blocker) = blockers.find(|blocker| blocker.reason == Reason::VersionSkew) {
@@ -220,6 +223,9 @@ fn report_held_upgrade(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
 
 fn report_closed_window(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     let Some(message) = window::message(context) else {
+        if let Some(message) = window::pause_message(context) {
+            plan.block(Reason::AwaitingWindow, message);
+        }
         return Flow::Next;
     };
     if let Ok(opening) = context.desired.calendar().opening(context.now) {

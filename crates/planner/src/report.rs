@@ -69,6 +69,7 @@ pub fn status(
         conditions: Vec::new(),
         rejected_writes: conditions::rejected_writes(observed, plan),
         addons: addons::statuses(desired, observed, plan.addons.as_ref(), previous),
+        keeps_kube_proxy: addons::kube_proxy::is_kept(desired, observed, previous),
         node_images,
         next_node_image,
         pinned_release: previous.pinned_release.clone().filter(|_| {

@@ -80,6 +80,7 @@ mod spelling;
 mod spread;
 mod standbys;
 mod start_failures;
+mod steps;
 mod storage;
 mod tenancy;
 mod turns;

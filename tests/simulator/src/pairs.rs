@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::restore::RestorePhase;
-use guestcluster_api::spec::{CapacityPolicy, Volumes};
+use guestcluster_api::spec::{CapacityPolicy, GuestClusterSpec, Volumes};
 use guestcluster_planner::model::action::{Action, Plan};
 use k8s_openapi::jiff::SignedDuration;
 
@@ -42,6 +42,11 @@ pub enum Depth {
 /// Returns a guest with an autoscaled pool, a past revocation and a backup. A volume makes each
 /// reconcile half as slow again.
 pub fn guest(control_plane: i32, has_volume: bool) -> World {
+    guest_with(control_plane, has_volume, |_| {})
+}
+
+/// Like [`guest`], with other settings.
+pub fn guest_with(control_plane: i32, has_volume: bool, edit: fn(&mut GuestClusterSpec)) -> World {
     let cluster = cluster("prod")
         .control_plane(control_plane)
         .without_cni()
@@ -53,7 +58,8 @@ pub fn guest(control_plane: i32, has_volume: bool) -> World {
                 enabled: has_volume,
                 ..Volumes::default()
             });
-        });
+        })
+        .with(edit);
     let mut world = World::new(0, cluster.build())
         .single_step()
         .with_controllers();
@@ -358,6 +364,13 @@ fn check_data(world: &World, operations: &[Operation]) -> Result<(), String> {
     if let Some(error) = world.needless_removal() {
         return Err(error.to_owned());
     }
+    let encrypts = world
+        .in_force()
+        .is_some_and(|own| own.running.encrypts_at_rest());
+    ensure(
+        !(encrypts && world.has_plain_text()),
+        "a Secret is still in plain text",
+    )?;
     let may_rewind = is_restored && operations.contains(&Operation::RestoreVolumes);
     let data = world.read_volume(VOLUME);
     ensure(

@@ -19,7 +19,8 @@ mod waiting;
 use std::collections::BTreeSet;
 
 use guestcluster_api::defaults::Defaults;
-use guestcluster_api::updates::immutable_values;
+use guestcluster_api::status::GuestClusterStatus;
+use guestcluster_api::updates::{immutable_values, refused};
 use serde_json::Value;
 
 pub use circumstance::{Circumstance, Origin, Run};
@@ -80,7 +81,24 @@ impl Edit {
         let [old, new] = [&self.before, &self.after].map(guest::spec).map(|spec| {
             immutable_values(&Defaults::for_new_guest(&spec).filled(&spec), "tenant-a")
         });
-        old != new
+        let status = GuestClusterStatus {
+            initialised: true,
+            revision: Some(Box::default()),
+            ..GuestClusterStatus::default()
+        };
+        refused(&old, &new, &status).is_some()
+    }
+
+    /// Whether it can be taken back once it has begun.
+    fn is_reversible(&self) -> bool {
+        let back = Self {
+            field: self.field.clone(),
+            verb: self.verb,
+            before: self.after.clone(),
+            after: self.before.clone(),
+        };
+        // Downgrades are refused too.
+        self.field != "version" && !back.is_refused()
     }
 }
 

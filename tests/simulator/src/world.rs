@@ -58,7 +58,8 @@ use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_placement::VolumeAffinity;
 use guestcluster_planner::model::default_images::DefaultImages;
 use guestcluster_planner::model::networks::Networks;
-use guestcluster_planner::model::observed::{Infra, Observed};
+use guestcluster_planner::model::observed::{EtcdMaintenance, Infra, Observed};
+use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::build::{guest_infra, start};
@@ -123,6 +124,7 @@ pub enum Fault {
 
 /// A simulated GuestCluster and its environment.
 #[derive(Clone, Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct World {
     /// The defaults of the operator's release.
     pub default_images: DefaultImages,
@@ -147,6 +149,14 @@ pub struct World {
     retained: BTreeMap<String, BTreeMap<String, String>>,
     machines: BTreeMap<String, Machine>,
     guest: Guest,
+    /// What the operator remembers of etcd's maintenance.
+    etcd_maintenance: EtcdMaintenance,
+    /// kubeadm has installed it.
+    has_kube_proxy: bool,
+    /// The issuer's ConfigMap.
+    issuer: Option<Arc<ConfigMap>>,
+    /// The Pods that Pod Security would refuse.
+    pub refused_pods: Vec<String>,
     controllers: controllers::Controllers,
     kubelets: kubelets::Kubelets,
     restores: restore::Restores,
@@ -208,6 +218,10 @@ impl World {
             retained: BTreeMap::new(),
             machines: BTreeMap::new(),
             guest: Guest::default(),
+            etcd_maintenance: EtcdMaintenance::default(),
+            has_kube_proxy: false,
+            issuer: None,
+            refused_pods: Vec::new(),
             controllers: controllers::Controllers::default(),
             kubelets: kubelets::Kubelets::default(),
             restores: restore::Restores::default(),
@@ -387,6 +401,7 @@ impl World {
         self.run_commands();
         self.run_controllers();
         self.check_revoked();
+        self.check_servers();
         self.update_invariants();
     }
 }

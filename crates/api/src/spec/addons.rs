@@ -10,8 +10,6 @@ use super::schema::OBJECT_NAME;
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[x_kube(validation = Rule::new("!has(self.kubeProxy) || self.kubeProxy || self.cni == 'None'")
     .message("flannel needs kube-proxy: with kubeProxy: false, set cni: None and supply a CNI that replaces it"))]
-#[x_kube(validation = Rule::new("(!has(self.kubeProxy) || self.kubeProxy) == (!has(oldSelf.kubeProxy) || oldSelf.kubeProxy)")
-    .message("kubeProxy is immutable, because only kubeadm init installs it: create a new cluster"))]
 #[serde(rename_all = "camelCase")]
 pub struct Addons {
     /// CNI of the guest: `Flannel` (VXLAN), or `None` to install your own. Changing to `None`
@@ -34,7 +32,8 @@ pub struct Addons {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 500), pattern("^[-A-Za-z0-9._:/@]+$"))]
     pub metrics_server_image: Option<String>,
-    /// Set to false to leave out kube-proxy, for a CNI that replaces it. Default: true. Immutable.
+    /// Set to false to leave out kube-proxy, for a CNI that replaces it. A running guest stops it once
+    /// all add-ons are ready. A guest that was created without it cannot get it. Default: true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kube_proxy: Option<bool>,
     /// Manifests that are applied in the guest and kept in sync. The `AddonsReady` condition

@@ -68,7 +68,8 @@ pub struct ControlPlane {
     pub oidc: Option<Oidc>,
 
     /// Encrypt the guest's Secrets in etcd with a generated key, which is stored in the Secret
-    /// `<cluster>-encryption`. Immutable. Default: true if `status.defaults` says so, as for a new guest.
+    /// `<cluster>-encryption`. It can be turned on in a running guest, but not off. Default: true if
+    /// `status.defaults` says so, as for a new guest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption_at_rest: Option<bool>,
 

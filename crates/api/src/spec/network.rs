@@ -170,7 +170,7 @@ pub enum Binding {
 #[x_kube(validation = Rule::new("self.type == 'LoadBalancer' || (!has(self.loadBalancerClass) && !has(self.sourceRanges))")
     .message("loadBalancerClass and sourceRanges apply only to endpoint type LoadBalancer: remove them \
          or change the type"))]
-#[x_kube(validation = Rule::new("has(self.loadBalancerClass) ? (has(oldSelf.loadBalancerClass) && self.loadBalancerClass == oldSelf.loadBalancerClass) : !has(oldSelf.loadBalancerClass)")
+#[x_kube(validation = Rule::new("self.type != oldSelf.type || (has(self.loadBalancerClass) ? (has(oldSelf.loadBalancerClass) && self.loadBalancerClass == oldSelf.loadBalancerClass) : !has(oldSelf.loadBalancerClass))")
     .message(&*or_recreate("loadBalancerClass is immutable, as it is on a Service: create a new cluster")))]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("(self.type == 'VIP') == has(self.vip)")
@@ -181,7 +181,8 @@ pub enum Binding {
     .message("a gateway provides the host: set type: External, and remove host"))]
 pub struct Endpoint {
     /// `LoadBalancer`, `NodePort`, `ClusterIP`, `VIP`, or `External` if you forward `host` and `port` to
-    /// the Service `<cluster>-api` yourself. Immutable once the guest has a machine.
+    /// the Service `<cluster>-api` yourself. Once the guest has a machine, it can change only from
+    /// `NodePort` or `ClusterIP` to `LoadBalancer`, with another `host` or none.
     #[serde(rename = "type", default)]
     pub type_: EndpointType,
     /// The virtual IP, for type `VIP`. The node image needs Keepalived and curl. Immutable
@@ -219,7 +220,7 @@ pub struct Endpoint {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(transform = crate::rules::annotations)]
     pub annotations: BTreeMap<String, String>,
-    /// `loadBalancerClass` of the Service. Immutable.
+    /// `loadBalancerClass` of the Service. It changes only with `type`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 316))]
     #[schemars(transform = crate::rules::qualified_name)]

@@ -18,6 +18,8 @@ pub struct Rollout {
     pub max_surge_percent: Option<u32>,
     /// Percentage of `replicas` that overrides `max_unavailable`.
     pub max_unavailable_percent: Option<u32>,
+    /// Planned replacements wait.
+    pub paused: bool,
 }
 
 impl Default for Rollout {
@@ -27,6 +29,7 @@ impl Default for Rollout {
             max_unavailable: 0,
             max_surge_percent: None,
             max_unavailable_percent: None,
+            paused: false,
         }
     }
 }
@@ -70,6 +73,10 @@ struct Serialized {
     #[serde(default)]
     #[schemars(schema_with = "count_or_percent")]
     max_unavailable: IntOrString,
+    /// Keep outdated machines, as a closed maintenance window does. Machines that are repaired or added
+    /// get the current settings.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    paused: bool,
 }
 
 const fn one() -> IntOrString {
@@ -105,6 +112,7 @@ impl TryFrom<Serialized> for Rollout {
             max_unavailable,
             max_surge_percent,
             max_unavailable_percent,
+            paused: rollout.paused,
         })
     }
 }
@@ -119,6 +127,7 @@ impl From<Rollout> for Serialized {
         Self {
             max_surge: limit(rollout.max_surge, rollout.max_surge_percent),
             max_unavailable: limit(rollout.max_unavailable, rollout.max_unavailable_percent),
+            paused: rollout.paused,
         }
     }
 }

@@ -5,8 +5,7 @@ use kube::core::Rule;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::schema::{URL_TEMPLATE, is_default, or_recreate};
-use crate::defaults::ENCRYPTION;
+use super::schema::{URL_TEMPLATE, is_default};
 
 /// Policy, identity and hardening inside the guest.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
@@ -16,8 +15,8 @@ pub struct Security {
     /// Has no effect with `addons.cni: None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network_policies: Option<bool>,
-    /// Apply the CIS Kubernetes Benchmark. That includes encryption at rest, so it can be changed only
-    /// on a guest with `controlPlane.encryptionAtRest`. A change replaces all machines.
+    /// Apply the CIS Kubernetes Benchmark. That includes encryption at rest, so it can be turned off only
+    /// with `controlPlane.encryptionAtRest`. A change replaces all machines.
     #[serde(default, skip_serializing_if = "is_default")]
     pub hardened: bool,
     /// `Signed`: kubelets serve with certificates of the guest's CA. `Verified`: the API server also
@@ -26,7 +25,8 @@ pub struct Security {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kubelet_certificates: Option<KubeletCertificates>,
     /// HTTPS URL in the `iss` claim of service account tokens. `{namespace}` and `{name}` stand for
-    /// the GuestCluster's. The ConfigMap `<cluster>-issuer` has the documents to serve there. Immutable.
+    /// the GuestCluster's. The ConfigMap `<cluster>-issuer` has the documents to serve there.
+    /// A running guest can get a first issuer, which then stays.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     #[x_kube(validation = Rule::new(URL_TEMPLATE)
@@ -71,56 +71,6 @@ pub struct GroupBinding {
     /// A ClusterRole of the guest, such as `cluster-admin`, `edit` or `view`.
     #[schemars(length(min = 1, max = 200), pattern("^[A-Za-z0-9][-A-Za-z0-9._:]*$"))]
     pub cluster_role: String,
-}
-
-/// With a class, the operator compares the effective specs instead.
-fn unchanged(value: impl Fn(&str) -> String) -> Rule {
-    let (new, old) = (value("self"), value("oldSelf"));
-    Rule::new(format!(
-        "has(self.classRef) || has(oldSelf.classRef) || ({new}) == ({old})"
-    ))
-}
-
-pub(super) fn same_issuer() -> Rule {
-    let issuer = |spec: &str| {
-        let field = format!("{spec}.security.serviceAccountIssuer");
-        format!("has({spec}.security) && has({field}) ? {field} : ''")
-    };
-    unchanged(issuer).message(&*or_recreate(
-        "security.serviceAccountIssuer is immutable, because a change would end every token: create a new \
-         cluster. If a class had set it, add classRef again, and set it in the edit that removes classRef",
-    ))
-}
-
-/// Only a rule at the root sees the recorded default.
-fn encrypts(object: &str) -> String {
-    let field = format!("{object}.spec.controlPlane.encryptionAtRest");
-    format!(
-        "(has({field}) ? {field} : has(oldSelf.status) && has(oldSelf.status.defaults) && '{ENCRYPTION}' in oldSelf.status.defaults)"
-    )
-}
-
-pub(super) fn same_encryption() -> Rule {
-    Rule::new(format!("{} == {}", encrypts("self"), encrypts("oldSelf")))
-        .field_path(".spec.controlPlane")
-        .message(&*or_recreate(
-            "encryptionAtRest is immutable, because API servers without the key could not read Secrets \
-             during the rollout: create a new cluster",
-        ))
-}
-
-pub(super) fn same_encryption_with_hardening() -> Rule {
-    let [new, old] = ["self", "oldSelf"].map(|object| {
-        let own = format!("{object}.spec.security");
-        format!("(has({own}) && has({own}.hardened) && {own}.hardened)")
-    });
-    let has_class = "has(self.spec.classRef) || has(oldSelf.spec.classRef)";
-    Rule::new(format!("{has_class} || {new} == {old} || {}", encrypts("oldSelf")))
-    .field_path(".spec")
-        .message(&*or_recreate(
-        "security.hardened includes encryption at rest, which is immutable: keep its value, or create a new \
-         cluster. The plugin's create leaves it out with --no-hardening. If a class had set it, add classRef again, and set it in the edit that removes classRef",
-    ))
 }
 
 pub(super) fn has_groups_claim() -> Rule {

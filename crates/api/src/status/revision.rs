@@ -26,6 +26,9 @@ pub struct Revision {
     /// The fields whose edits wait. The `UpToDate` condition says for what.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waiting: Vec<String>,
+    /// If those edits take several revisions: the ones that remain. The last is the spec.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<String>,
     /// The access that this spec has withdrawn, and that works until older machines are replaced.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub withdrawn: Vec<String>,

@@ -51,6 +51,7 @@ use serde_json::{Value, json};
 use crate::error::Error;
 use crate::guest::client_cache::{ClientCache, ClientKey};
 use crate::secrets::body::secret_body;
+pub(crate) use credentials::NextPage;
 pub use drain::DrainPreview;
 use list::{Lister, with_probe_timeout};
 pub use nodes::NodeFilter;
@@ -188,7 +189,7 @@ impl GuestApi<'_> {
         let info = self.cluster_info(&client).await?;
         let admin_group = self.admin_group(&client).await?;
         let group_bindings = self.bound_groups(&client).await?;
-        let kube_proxy = self.kube_proxy(&client).await?;
+        let (kube_proxy, is_kube_proxy_stopped) = self.kube_proxy(&client).await?;
         let nodes = self.with_drain_blockers(&client, nodes, filter).await;
         let pods = self.pods_to_evict(&client, &nodes, filter).await?;
         let guest = Guest {
@@ -203,6 +204,7 @@ impl GuestApi<'_> {
             retired_keys: credentials::keys(&info, labels::KEYS_RETIRED),
             addons,
             kube_proxy,
+            is_kube_proxy_stopped,
             pods,
         };
         Ok((guest, latency))

@@ -49,6 +49,7 @@ pub(crate) fn candidate_error(
 ) -> Option<PreflightIssue> {
     let candidate = desired.candidate()?;
     version_skew(desired, observed, status)
+        .or_else(|| site::endpoint_on_host_port(candidate, observed))
         .or_else(|| storage_classes(candidate, observed))
         .or_else(|| node_files::in_edit(desired, candidate))
         .or_else(|| {
@@ -85,7 +86,7 @@ pub(crate) fn preflight_warning(desired: &Desired, observed: &Observed) -> Optio
         .or_else(|| root_disks::not_expanded(desired, observed))
         .or_else(|| site::altered_machine(desired, observed))
         .or_else(|| site::endpoint_on_one_host(desired, observed))
-        .or_else(|| untested_version(desired.candidate().unwrap_or(desired)))
+        .or_else(|| untested_version(desired.requested_version()))
         .or_else(|| untested_kubevirt(observed))
 }
 
@@ -96,14 +97,13 @@ fn invalid_window(desired: &Desired) -> Option<PreflightIssue> {
     })
 }
 
-fn untested_version(desired: &Desired) -> Option<PreflightIssue> {
+fn untested_version(version: &str) -> Option<PreflightIssue> {
     let newest = *guestcluster_bootstrap::Version::SUPPORTED_MINORS.end();
-    (minor_release(&desired.version)? > (1, newest.into())).then(|| PreflightIssue {
+    (minor_release(version)? > (1, newest.into())).then(|| PreflightIssue {
         reason: Reason::VersionUntested,
         message: format!(
-            "Kubernetes {} is newer than this operator, which knows up to v1.{newest}; reconciliation \
-             continues, but CoreDNS is not upgraded",
-            desired.version
+            "Kubernetes {version} is newer than this operator, which knows up to v1.{newest}; reconciliation \
+             continues, but CoreDNS is not upgraded"
         ),
     })
 }
@@ -190,13 +190,19 @@ fn namespace(desired: &Desired, observed: &Observed) -> Option<PreflightIssue> {
     })
 }
 
-/// Kubernetes supports no downgrades, and upgrades only by one minor version at a time.
+/// Kubernetes supports no downgrades, and upgrades only by one minor version at a time. An edit that
+/// waits gets there in steps.
 pub(crate) fn version_skew(
     desired: &Desired,
     observed: &Observed,
     status: &GuestClusterStatus,
 ) -> Option<PreflightIssue> {
-    skew_of(desired.requested_version(), observed, status)
+    if desired.candidate().is_none() {
+        return skew_of(&desired.version, observed, status);
+    }
+    let refusal = desired.source.refusal().cloned();
+    downgrade(desired.requested_version(), observed, status)
+        .or(refusal.map(|(reason, message)| PreflightIssue { reason, message }))
 }
 
 /// Returns the lowest and the highest version in the control plane.
@@ -213,31 +219,38 @@ pub(crate) fn running_versions(
     parsed.clone().min().zip(parsed.max())
 }
 
-fn skew_of(
+pub(crate) fn downgrade(
     target: &str,
     observed: &Observed,
     status: &GuestClusterStatus,
 ) -> Option<PreflightIssue> {
-    let (lowest, highest) = running_versions(observed, status)?;
-    let target = parse_version(target)?;
-    let message = if target < highest {
-        format!(
-            "spec.version v{target} is older than the control plane (v{highest}), and downgrades \
-             are not supported: set it to v{highest} or later"
-        )
-    } else if target.minor.saturating_sub(lowest.minor) > 1 {
-        format!(
-            "spec.version v{target} is more than one minor version ahead of the control plane \
-             (v{lowest}): upgrade to v{}.{} first",
-            lowest.major,
-            lowest.minor + 1
-        )
-    } else {
-        return None;
-    };
-    Some(PreflightIssue {
+    let (_, highest) = running_versions(observed, status)?;
+    (parse_version(target)? < highest).then(|| PreflightIssue {
         reason: Reason::VersionSkew,
-        message,
+        message: format!(
+            "spec.version {target} is older than the control plane (v{highest}), and downgrades \
+             are not supported: set it to v{highest} or later"
+        ),
+    })
+}
+
+pub(crate) fn skew_of(
+    target: &str,
+    observed: &Observed,
+    status: &GuestClusterStatus,
+) -> Option<PreflightIssue> {
+    let (lowest, _) = running_versions(observed, status)?;
+    let skips = parse_version(target)?.minor > lowest.minor + 1;
+    downgrade(target, observed, status).or_else(|| {
+        skips.then(|| PreflightIssue {
+            reason: Reason::VersionSkew,
+            message: format!(
+                "spec.version {target} is more than one minor version ahead of the control plane \
+                 (v{lowest}): upgrade to v{}.{} first",
+                lowest.major,
+                lowest.minor + 1
+            ),
+        })
     })
 }
 

@@ -6,6 +6,7 @@ use super::backup;
 use super::images::Images;
 use crate::model::action::Blocker;
 use crate::model::desired::{Desired, Pool};
+use crate::model::revision::staged::accepted_only;
 
 /// Keeps a message short. `status.revision.waiting` has all.
 const MAX_FIELDS: usize = 5;
@@ -15,6 +16,9 @@ pub(crate) fn subject(desired: &Desired) -> Option<String> {
     let fields = desired.source.waiting().chunks(MAX_FIELDS).next()?;
     Some(match desired.awaited_version() {
         Some(version) => format!("The upgrade to {version}"),
+        None if accepted_only(&desired.source.spec).is_some() => {
+            "The next step of the edit".to_owned()
+        }
         None => format!("The edit of {}", fields.join(", ")),
     })
 }
@@ -24,7 +28,7 @@ pub(crate) fn lacks(running: Images<'_>) -> Option<Blocker> {
     let (old, desired) = (running.desired, running.desired.candidate()?);
     let (next, is_upgrade) = (
         Images { desired, ..running },
-        old.awaited_version().is_some(),
+        desired.version != old.version,
     );
     let is_new = |pool: &&Pool| {
         is_upgrade

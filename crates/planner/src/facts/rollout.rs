@@ -159,7 +159,7 @@ fn is_expiring(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
 }
 
 /// Returns whether the pool's rollout waits for the candidate, which would replace each machine a
-/// second time. Renewals and an earlier upgrade go on.
+/// second time. Renewals, an earlier upgrade and what the candidate itself waits for go on.
 fn awaits_candidate(context: &Context<'_>, pool: &Pool) -> bool {
     let can_wait = |m: &MachineView<'_>| {
         context.outdated.get(&m.name).is_none_or(|cause| {
@@ -175,6 +175,7 @@ fn awaits_candidate(context: &Context<'_>, pool: &Pool) -> bool {
         && is_open
         && context.old_control_plane_version.is_none()
         && machines.all(can_wait)
+        && !super::steps::needs_rollout(context, &pool.name)
 }
 
 /// Returns the rollout state of a pool.
@@ -198,7 +199,15 @@ pub(super) fn target(context: &Context<'_>, pool: &Pool) -> Target {
     let mut progress = if let Some(cause) = holds.min().flatten() {
         format!("waiting, because {cause}")
     } else if awaits_candidate(context, pool) {
-        "waiting for a later edit".to_owned()
+        let is_step = context
+            .previous
+            .revision
+            .iter()
+            .any(|own| !own.steps.is_empty());
+        format!(
+            "waiting for a later {}",
+            if is_step { "step" } else { "edit" }
+        )
     } else if pool.role == Role::Worker && is_control_plane_outdated(context) {
         "waiting for the control-plane rollout".to_owned()
     } else if let Some(&begun) = context.deferred.finishing.get(&pool.name) {

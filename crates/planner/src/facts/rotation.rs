@@ -11,6 +11,7 @@ use crate::model::action::{Blocker, CaKind};
 use crate::model::desired::Desired;
 use crate::model::keys::Keys;
 use crate::model::observed::Observed;
+use crate::model::revision::staged::Staged;
 
 fn of_secrets<'a>(desired: &'a Desired, observed: &'a Observed) -> impl Iterator<Item = Keys> + 'a {
     let secret = |ca: CaKind| observed.secrets.get(&ca.secret(&desired.identity.name));
@@ -105,5 +106,60 @@ pub(crate) fn creation_blocker(context: &Context<'_>) -> Option<Blocker> {
         let message =
             "New machines are waiting for the rotation to update the Secrets and cluster-info";
         Blocker::wait(Reason::Rotating, message)
+    })
+}
+
+/// What is left to do for the keys that a rotation has dropped, or for a first encryption key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Retirement<'a> {
+    /// This machine may still write with the old ones.
+    Rollout(&'a str),
+    Rewrite,
+    /// etcd's history has the earlier form of each Secret, up to this revision.
+    Compact(u64),
+    /// So have the free pages of a member, and each snapshot of it.
+    Defragment,
+    Finish,
+}
+
+pub(crate) fn retirement<'c>(context: &'c Context<'_>) -> Option<Retirement<'c>> {
+    let (keys, desired, history) = (
+        context.keys,
+        context.desired,
+        &context.observed.etcd_maintenance,
+    );
+    let is_due = keys.serial > 0
+        && keys.other.is_none()
+        && context.initialised_guest()?.retired_keys != keys
+        && !Staged::Encryption.is_accepted_only(&desired.source.spec);
+    if !is_due {
+        return None;
+    }
+    let encrypts = desired.control_plane.encrypts();
+    let is_member = |m: &MachineView<'_>| m.role == Role::ControlPlane;
+    let lags = |m: &&MachineView<'_>| {
+        is_outdated(context, m)
+            || (encrypts && is_member(m) && context.matches_template(m) != Some(true))
+    };
+    if let Some(machine) = context.machines.values().find(lags) {
+        return Some(Retirement::Rollout(&machine.name));
+    }
+    let restore = context.previous.restore.as_ref().map(|own| own.request.id);
+    let rewritten = history
+        .rewritten
+        .filter(|own| (own.keys, own.restore) == (keys, restore));
+    let mut members = context.machines.values().filter(|m| is_member(m));
+    Some(match rewritten {
+        _ if !encrypts => Retirement::Finish,
+        None => Retirement::Rewrite,
+        Some(own)
+            if history
+                .compacted
+                .is_none_or(|(_, done)| done < own.revision) =>
+        {
+            Retirement::Compact(own.revision)
+        }
+        Some(_) if members.any(|m| !history.is_defragmented(&m.name)) => Retirement::Defragment,
+        Some(_) => Retirement::Finish,
     })
 }

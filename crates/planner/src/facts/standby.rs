@@ -14,7 +14,7 @@ use guestcluster_placement::Rollout;
 use super::machines::{MachineView, Phase};
 use super::networks::allocation;
 use super::rollout::{Cause, is_control_plane_outdated};
-use super::{Context, blockers, capacity, count, quota, rotation, spread};
+use super::{Context, blockers, capacity, count, quota, rotation, spread, steps};
 use crate::manifests;
 use crate::model::desired::Pool;
 
@@ -86,7 +86,7 @@ pub(crate) fn may_add(context: &Context<'_>, pool: &Pool) -> bool {
             && !must_move(context, m)
     };
     members == limits.places
-        && context.desired.candidate().is_none()
+        && (context.desired.candidate().is_none() || steps::needs_rollout(context, &pool.name))
         && all - members < limits.standbys
         && context.may_replace()
         && context.observed.guest.known().is_some()

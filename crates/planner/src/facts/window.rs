@@ -1,4 +1,4 @@
-//! Determines which replacements wait for the maintenance window.
+//! Determines which replacements wait for the maintenance window, or in a paused pool.
 //!
 //! A machine that waits does not count as outdated. So it is not tainted, and its pool is scaled and
 //! repaired as usual. A replacement has begun once its new machine exists or its removal is recorded,
@@ -15,6 +15,7 @@ use super::machines::{MachineView, Phase};
 use super::rollout::Cause;
 use super::{Context, count, endpoint, eviction, removal, revision, rotation};
 use crate::model::access::is_provider_removed;
+use crate::model::address;
 use crate::model::desired::Pool;
 use crate::model::disruption::DisruptionReason;
 use crate::model::version::minor_release;
@@ -38,13 +39,15 @@ pub(crate) struct Deferred {
 /// Takes the machines that wait out of `context.outdated`.
 pub(super) fn defer(context: &mut Context<'_>) {
     let desired = context.desired;
-    if context.outdated.is_empty()
-        || !context.initialised
-        || desired.calendar().wait(context.now).is_none()
-    {
+    if context.outdated.is_empty() || !context.initialised {
         return;
     }
-    for pool in &desired.pools {
+    let is_closed = desired.calendar().wait(context.now).is_some();
+    for pool in desired
+        .pools
+        .iter()
+        .filter(|pool| is_closed || pool.is_paused)
+    {
         if pool.role == Role::ControlPlane && workers_need_upgrade(context) {
             continue;
         }
@@ -67,17 +70,9 @@ pub(super) fn defer(context: &mut Context<'_>) {
 
 /// Describes what waits, and until when.
 pub(crate) fn message(context: &Context<'_>) -> Option<String> {
-    let (desired, machines) = (context.desired, &context.deferred.machines);
-    let mut what = if let Some(edit) = revision::subject(desired) {
-        format!("{edit} waits")
-    } else {
-        let cause = machines.values().next()?.description();
-        format!(
-            "{} of {} machines are outdated ({cause})",
-            machines.len(),
-            context.machines.len()
-        )
-    };
+    let desired = context.desired;
+    let edit = revision::subject(desired).map(|edit| format!("{edit} waits"));
+    let mut what = edit.or_else(|| outdated(context))?;
     if let Some(lack) = revision::lacks(context.images()).filter(|lack| lack.needs_intervention) {
         what = format!("{what}. {}", lack.message);
     }
@@ -85,6 +80,31 @@ pub(crate) fn message(context: &Context<'_>) -> Option<String> {
         what += ". The machines' revision is not stored, so repairs use the edited spec";
     }
     Some(format!("{what}. {}", desired.calendar().wait(context.now)?))
+}
+
+fn outdated(context: &Context<'_>) -> Option<String> {
+    let machines = &context.deferred.machines;
+    let (cause, all) = (
+        machines.values().next()?.description(),
+        context.machines.len(),
+    );
+    Some(format!(
+        "{} of {all} machines are outdated ({cause})",
+        machines.len()
+    ))
+}
+
+/// Describes what waits in the paused pools.
+pub(crate) fn pause_message(context: &Context<'_>) -> Option<String> {
+    let waits = |pool: &&Pool| {
+        let mut machines = context.active_machines(&pool.name).into_iter();
+        pool.is_paused && machines.any(|m| context.is_deferred(m))
+    };
+    let pool = &context.desired.pools.iter().find(waits)?.name;
+    Some(format!(
+        "{}. The rollout of pool {pool} is paused: set its rollout.paused to false",
+        outdated(context)?
+    ))
 }
 
 /// Returns whether the control plane needs no new machine before the window opens.
@@ -140,7 +160,13 @@ fn has_old_sign_in(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
 /// After an edit of the host, the old one still works. After a change of address, it does not.
 fn has_lost_endpoint(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
     let spec = context.desired.endpoint();
+    let joined_at = machine
+        .user_data
+        .and_then(|own| address::parse(own.server.as_ref()?));
     (spec.host.is_none() || context.observed.is_endpoint_down())
+        && !joined_at.is_some_and(|own| {
+            address::bypasses_load_balancer(context.desired, context.observed, &own)
+        })
         && (endpoint::stale_server(context, machine).is_some()
             || endpoint::missing_san(context, machine)
                 .is_some_and(|name| !spec.cert_sans.contains(&name)))

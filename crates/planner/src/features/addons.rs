@@ -5,6 +5,7 @@
 pub(crate) mod condition;
 pub mod guest_objects;
 pub mod inventory;
+pub(crate) mod kube_proxy;
 pub mod manifest;
 mod owners;
 pub mod readiness;

@@ -198,7 +198,7 @@ fn without_class(input: &Admission<'_>, previous: AppliedClass) -> Checked<Optio
     let cluster = input.cluster;
     let spec = GuestClusterSpec::clone(&cluster.requested).without_operations();
     let Some(offered) = offered(input.namespace) else {
-        return check_update(cluster, &spec).map(|()| None);
+        return check_update(cluster, &spec, None).map(|()| None);
     };
     if cluster.class().is_none() && has_machines(cluster) {
         return Ok(Some(AppliedClass {
@@ -267,7 +267,7 @@ fn with_class(
     if before.as_ref() != Some(&spec) {
         next.effective_spec = Some(encode(input.cluster, &spec).map_err(violation)?);
         next.effective_since = Some(Time(input.now));
-        check_update(input.cluster, &spec)?;
+        check_update(input.cluster, &spec, next.definition.as_deref())?;
     }
     let limits = input
         .class

@@ -7,6 +7,7 @@ mod assumptions;
 mod images;
 mod impact;
 mod losses;
+mod stages;
 mod state;
 
 use guestcluster_api::conditions::Reason;
@@ -97,7 +98,7 @@ pub struct Preview {
 /// Predicts the course of a change.
 pub fn preview(change: &Change<'_>, now: Timestamp) -> Preview {
     let change = &Change {
-        desired: change.desired.candidate().unwrap_or(change.desired),
+        desired: &change.desired.newest(),
         ..*change
     };
     let is_new = |after: &Timestamp| {
@@ -131,19 +132,23 @@ pub fn preview(change: &Change<'_>, now: Timestamp) -> Preview {
     let now = postponed.unwrap_or(now);
     let context = Context::new(&desired, &state.observed, &state.status, now);
     preview.notes.extend(notes(change, &context));
-    let error = match change.observed {
-        Some(_) => context.preflight_error,
-        None => preflight::version_skew(&desired, &state.observed, &state.status),
-    };
-    if desired.identity.deleting {
-        preview
+    let stages = stages::of(change, &desired, &state, now).and_then(|stages| {
+        let first = &stages[0];
+        let error = match change.observed {
+            Some(_) => Context::new(first, &state.observed, &state.status, now).preflight_error,
+            None => preflight::skew_of(&first.version, &state.observed, &state.status),
+        };
+        error.map_or(Ok(stages), |error| Err(error.message))
+    });
+    match stages {
+        _ if desired.identity.deleting => preview
             .blockers
-            .push("The GuestCluster is being deleted".to_owned());
-    } else if let Some(error) = error {
-        preview.blockers.push(error.message);
-    } else {
-        preview.steps = failed_machines(change.status);
-        preview.run(change.current, &desired, &mut state, now);
+            .push("The GuestCluster is being deleted".to_owned()),
+        Err(message) => preview.blockers.push(message),
+        Ok(stages) => {
+            preview.steps = failed_machines(change.status);
+            preview.run_stages(change.current, &stages, &mut state, now);
+        }
     }
     preview.data_disks = impact::data_disks(change, &preview.steps);
     preview.usable_workers = impact::usable_workers(change, &preview.steps);
@@ -315,6 +320,14 @@ fn notes(change: &Change<'_>, context: &Context<'_>) -> Vec<String> {
                 .current
                 .is_some_and(|c| c.credentials.rotation != desired.credentials.rotation),
             "spec.credentials.rotation replaces machines and their data disks, which these steps do not show",
+        ),
+        (
+            desired.security.hardened && change.current.is_some_and(|c| !c.security.hardened),
+            "Hardening waits while Pod Security would refuse a running Pod",
+        ),
+        (
+            desired.pools.iter().any(|pool| pool.is_paused),
+            "A pool with rollout.paused keeps its machines, which these steps leave out",
         ),
         (takes_backup, "The upgrade waits for a backup first"),
         (

@@ -5,7 +5,7 @@
 //! must always have one.
 
 use guestcluster_api::conditions::Reason;
-use guestcluster_api::updates::{hint, immutable_values};
+use guestcluster_api::updates::{FixedValues, hint, immutable_values, is_forward};
 
 use super::{Flow, PlanBuilder, record};
 use crate::facts::Context;
@@ -50,9 +50,17 @@ fn take_back(context: &Context<'_>, plan: &mut PlanBuilder, predecessor: &Predec
         &context.desired.identity.namespace,
     );
     let recorded = migrate::immutable_values(recorded, current.keys().copied());
-    let changed: Vec<String> = recorded
+    let old = current
         .iter()
-        .filter(|(path, value)| current.get(path.as_str()).is_some_and(|now| now != *value))
+        .map(|(path, now)| (*path, recorded.get(*path).unwrap_or(now).clone()));
+    let old: FixedValues = old.collect();
+    // From its recorded revision, the guest takes the same steps as after an edit.
+    let has_revision = record::has_revision(predecessor);
+    let changed: Vec<String> = old
+        .iter()
+        .filter(|(path, value)| {
+            current[*path] != **value && !(has_revision && is_forward(path, &old, &current))
+        })
         .map(|(path, value)| format!("spec.{path}: {value}{}", hint(path)))
         .collect();
     if changed.is_empty() {

@@ -1,14 +1,17 @@
 //! Creates the cluster-wide objects: CAs, endpoint Service, kubeconfig and CNI.
 
 use guestcluster_api::conditions::Reason;
-use guestcluster_api::labels::secret_purpose;
+use guestcluster_api::labels::{Role, secret_purpose};
 use guestcluster_api::names;
 use guestcluster_api::spec::{Cni, EndpointType};
 
 use super::{Flow, PlanBuilder, gateway};
+use crate::facts::machines::MachineView;
 use crate::facts::{Context, endpoint, rotation};
 use crate::manifests;
 use crate::model::action::{Action, CaKind};
+use crate::model::keys::Keys;
+use crate::model::revision::staged::Staged;
 use crate::model::site::load_balancing::REQUESTED_ADDRESS;
 use crate::model::{self, address};
 
@@ -34,6 +37,12 @@ pub(crate) fn certificate_authorities(context: &Context<'_>, plan: &mut PlanBuil
         .machines
         .values()
         .any(|machine| machine.vm.is_some() || machine.user_data.is_some());
+    if missing == [CaKind::EncryptionKey] && in_use && is_key_unused(context) {
+        if !plan.block_if_taken(context, &CaKind::EncryptionKey.secret(cluster)) {
+            plan.push(first_encryption_key(context));
+        }
+        return Flow::Stop;
+    }
     if let (Some(ca), true) = (missing.first(), in_use) {
         plan.block_on_user(
             Reason::CertificateDamaged,
@@ -54,6 +63,30 @@ pub(crate) fn certificate_authorities(context: &Context<'_>, plan: &mut PlanBuil
         plan.push(Action::MintAuthority { ca, metadata });
     }
     Flow::Next
+}
+
+/// Returns whether the running step adds encryption, and no machine has been made from it.
+fn is_key_unused(context: &Context<'_>) -> bool {
+    let has_key = |m: &MachineView<'_>| {
+        let hash = m.root_disk.and_then(|disk| disk.template_hash.as_ref());
+        m.role == Role::ControlPlane
+            && m.user_data.is_some()
+            && hash.is_some_and(|hash| context.is_current_hash(&m.pool, hash))
+    };
+    Staged::Encryption.is_accepted_only(&context.desired.source.spec)
+        && !context.machines.values().any(has_key)
+}
+
+/// The key arrives as the last step of a rotation. That step rewrites the guest's Secrets, and does so
+/// again whenever an older backup is restored.
+pub(crate) fn first_encryption_key(context: &Context<'_>) -> Action {
+    let (ca, keys) = (CaKind::EncryptionKey, context.keys);
+    // A rotation in progress has yet to take that step.
+    let serial = keys.serial.saturating_add(keys.other.is_none().into());
+    let name = ca.secret(&context.desired.identity.name);
+    let metadata = manifests::secret_metadata(context.desired, &name, secret_purpose::AUTHORITY);
+    let metadata = rotation::label(Keys { serial, ..keys }, metadata);
+    Action::MintAuthority { ca, metadata }
 }
 
 pub(crate) fn endpoint(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
@@ -86,7 +119,21 @@ pub(crate) fn endpoint(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     if gateway::sync_route(context, plan) == Flow::Stop {
         return Flow::Stop;
     }
-    if context.endpoint.is_some() {
+    await_address(context, plan, &name)
+}
+
+fn await_address(context: &Context<'_>, plan: &mut PlanBuilder, name: &str) -> Flow {
+    let (desired, service) = (context.desired, context.observed.services.get(name));
+    if let Some(current) = &context.endpoint {
+        if service.is_some_and(|own| own.load_balancer.is_empty())
+            && address::bypasses_load_balancer(context.desired, context.observed, current)
+        {
+            let server = endpoint::server(current);
+            let message = format!(
+                "Service {name} has no load balancer address yet, so the endpoint stays {server}"
+            );
+            plan.block(Reason::Outdated, message);
+        }
         return Flow::Next;
     }
     if let Some(blocker) = model::gateway::problem(context.desired, context.observed) {

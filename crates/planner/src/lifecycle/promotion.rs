@@ -10,15 +10,18 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
 use super::{PlanBuilder, defaults, history, record};
+use crate::facts::machines::MachineView;
 use crate::facts::preflight::candidate_error;
-use crate::facts::{Context, revision};
+use crate::facts::{Context, revision, steps};
 use crate::manifests;
 use crate::model::access;
+use crate::model::action::Blocker;
 use crate::model::baking::is_restoring;
 use crate::model::desired::{Desired, Pool};
 use crate::model::observed::{Observed, Vm};
-use crate::model::revision::halves::template_digest;
-use crate::model::revision::{encode, fits_record};
+use crate::model::revision::halves::{differences, one_way_changes, template_digest};
+use crate::model::revision::steps::describe;
+use crate::model::revision::{encode, fits_record, staged};
 use crate::model::version::{minor_release, parse_version};
 
 /// Returns a status that puts another spec in force. Write it and start again, before any plan.
@@ -79,6 +82,12 @@ fn promoted(context: &Context<'_>, candidate: &Desired) -> Revision {
         spec: for_status(encode(next)),
         since: Some(Time(context.now)),
         previous: running.map(template_digest),
+        waiting: source
+            .route()
+            .skip(1)
+            .last()
+            .map_or_default(|goal| differences(next, goal)),
+        steps: source.route().skip(1).map(describe).collect(),
         withdrawn: withdrawn.into_iter().collect(),
         changes_sign_in: source.changes_sign_in || before.is_some_and(|own| own.changes_sign_in),
         ..Revision::default()
@@ -91,13 +100,16 @@ fn for_status(text: String) -> Option<String> {
 
 fn is_due(context: &Context<'_>, candidate: &Desired) -> bool {
     let (desired, status) = (context.desired, context.previous);
-    let is_valid = candidate_error(desired, context.observed, status).is_none();
+    let is_valid = candidate_error(desired, context.observed, status).is_none()
+        && steps::hold(context).is_none();
     let is_ready = is_valid
         && desired.calendar().wait(context.now).is_none()
         // A revision that fails its own checks imports no image, and could repair nothing meanwhile.
         && (context.preflight_error.is_some() || revision::lacks(context.images()).is_none());
     if is_restoring(&desired.source.spec, status) {
         return !desired.paused
+            && desired.source.refusal().is_none()
+            && !staged::advances(&desired.source.spec, &candidate.source.spec)
             && (is_for_restore(context, candidate)
                 || (is_ready && desired.awaited_version().is_none()));
     }
@@ -146,7 +158,10 @@ fn needs_no_window(context: &Context<'_>, candidate: &Desired) -> bool {
 fn is_revert(context: &Context<'_>, candidate: &Desired) -> bool {
     let stored = context.previous.revision.as_ref();
     let previous = stored.and_then(|own| own.previous.as_ref());
-    previous.is_some_and(|own| *own == template_digest(&candidate.source.spec))
+    let (running, next) = (&context.desired.source.spec, &candidate.source.spec);
+    previous.is_some_and(|own| *own == template_digest(next))
+        && !staged::advances(running, next)
+        && one_way_changes(running, next).is_empty()
 }
 
 fn spares_machines(context: &Context<'_>, candidate: &Desired) -> bool {
@@ -213,7 +228,25 @@ pub(crate) fn status(
             .or(next.stored_in)
     };
     (next.spec, next.waiting) = (for_status(text), desired.source.waiting().to_vec());
+    let route: Vec<_> = desired.source.route().map(describe).collect();
+    let is_step =
+        route.len() > 1 || !next.steps.is_empty() || staged::accepted_only(running).is_some();
+    next.steps = if is_step { route } else { Vec::new() };
     Some(next)
+}
+
+/// Reports what holds the candidate, unless a rollout is seeing to that.
+pub(crate) fn report_hold(context: &Context<'_>, plan: &mut PlanBuilder) {
+    let is_open = context.desired.calendar().wait(context.now).is_none();
+    let is_replaced =
+        |m: &MachineView<'_>| context.is_outdated(m) && steps::lag(context, m).is_some();
+    let is_news = |own: &Blocker| {
+        own.needs_intervention || (is_open && !context.machines.values().any(is_replaced))
+    };
+    if let Some(blocker) = steps::hold(context).filter(is_news) {
+        plan.block_once(blocker);
+        plan.requeue_at(context.in_seconds(10), "next step");
+    }
 }
 
 /// The waiting edit may be the cure for a revision that can make no machine.

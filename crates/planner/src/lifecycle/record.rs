@@ -109,6 +109,12 @@ pub(super) fn revision(desired: &Desired, observed: &Observed) -> Option<Revisio
     Inherited::parse(stored(desired, observed).record.as_deref()).into_revision()
 }
 
+pub(super) fn has_revision(predecessor: &Predecessor) -> bool {
+    Inherited::parse(predecessor.record.as_deref())
+        .into_revision()
+        .is_some()
+}
+
 /// Returns whether the guest is being recreated from a backup that has no encryption key.
 pub(crate) fn is_unencrypted(context: &Context<'_>) -> bool {
     Inherited::parse(

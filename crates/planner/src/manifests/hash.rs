@@ -11,6 +11,7 @@ use crate::model::address;
 use crate::model::desired::{Desired, Pool};
 use crate::model::digest::digest;
 use crate::model::observed::Observed;
+use crate::model::revision::staged;
 
 /// Returns the hash of a pool's machine template. It covers the spec rather than the rendered
 /// objects, so that an operator upgrade with new defaults triggers no rollout.
@@ -137,6 +138,9 @@ pub fn configuration_digest(
         ],
     });
     add_control_plane_options(desired, &mut configuration);
+    if let Some(names) = staged::accepted_only(&desired.source.spec) {
+        configuration["acceptsOnly"] = json!(names);
+    }
     digest(&configuration.to_string(), 16)
 }
 

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::labels::Role;
-use guestcluster_api::spec::{self, KubeletCertificates, Oidc, Proxy};
+use guestcluster_api::spec::{self, Oidc, Proxy};
 use guestcluster_bootstrap::{ApiServerOptions, KubeletOptions, NodeFile, Options};
 use sha2::{Digest, Sha256};
 
 use crate::model::desired::{Desired, Pool};
 use crate::model::digest::digest;
+use crate::model::revision::staged::Staged;
 
 /// Returns the options that follow from the spec. The caller adds files from Secrets and
 /// ConfigMaps, and the encryption key.
@@ -138,7 +139,17 @@ fn proxy_variables(
 
 fn api_server(desired: &Desired) -> ApiServerOptions {
     let (control_plane, security) = (&desired.control_plane, &desired.security);
-    let oidc = control_plane.oidc.as_ref();
+    let (oidc, spec) = (control_plane.oidc.as_ref(), &desired.source.spec);
+    // Tokens from before a guest got its issuer stay valid.
+    let default = format!(
+        "https://kubernetes.default.svc.{}",
+        desired.network.dns_domain
+    );
+    let (issuer, other_issuer) = match desired.issuer() {
+        Some(own) if own == default => (Some(own), None),
+        Some(own) if Staged::Issuer.is_used(spec) => (Some(own), Some(default)),
+        own => (None, own),
+    };
     ApiServerOptions {
         audit_policy: control_plane.audit.clone().map(|audit| audit.policy),
         audit_webhook: control_plane.audit_webhook.clone().map(|mut webhook| {
@@ -148,12 +159,13 @@ fn api_server(desired: &Desired) -> ApiServerOptions {
         oidc_args: oidc.cloned().map_or_default(oidc_args),
         oidc_ca: oidc.and_then(|oidc| oidc.ca.clone()),
         encryption_at_rest: control_plane.encrypts(),
+        only_decrypts: Staged::Encryption.is_accepted_only(spec),
         encryption_key: None,
         decryption_keys: Vec::new(),
         hardened: security.hardened,
-        verifies_kubelets: security.effective_kubelet_certificates()
-            == Some(KubeletCertificates::Verified),
-        issuer: desired.issuer(),
+        verifies_kubelets: Staged::Kubelets.is_used(spec),
+        issuer,
+        other_issuer,
         is_only_server: desired.control_plane_size() == 1,
     }
 }

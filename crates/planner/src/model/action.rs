@@ -386,6 +386,8 @@ pub enum Action {
         /// Version of Kubernetes.
         version: String,
     },
+    /// Take kube-proxy off every guest Node, or undo that.
+    StopKubeProxy(bool),
     /// Remove a machine's etcd member before deleting the machine.
     RemoveEtcdMember {
         /// ID of the member.

@@ -32,12 +32,35 @@ pub fn requested(desired: &Desired, observed: &Observed) -> Option<(String, u16)
             let assigned = &service.load_balancer;
             // A load balancer may reorder its addresses. Keep the one in use, or every machine
             // would be replaced.
-            let current = in_kubeconfig(desired, observed).map(|(host, _)| host);
-            let current = current.filter(|host| assigned.contains(host));
-            let assigned = current.or_else(|| assigned.first().cloned())?;
-            Some((host.unwrap_or(assigned), port))
+            let current = in_kubeconfig(desired, observed);
+            let kept = current
+                .iter()
+                .map(|(host, _)| host)
+                .find(|host| assigned.contains(host));
+            match kept.or(assigned.first()) {
+                Some(assigned) => Some((host.unwrap_or_else(|| assigned.clone()), port)),
+                None => {
+                    current.filter(|current| bypasses_load_balancer(desired, observed, current))
+                }
+            }
         }
     }
+}
+
+/// Returns whether this is the cluster IP or the node port from before the Service became a
+/// LoadBalancer. It keeps both.
+pub(crate) fn bypasses_load_balancer(
+    desired: &Desired,
+    observed: &Observed,
+    (host, port): &(String, u16),
+) -> bool {
+    let service = observed
+        .services
+        .get(&endpoint_service(&desired.identity.name));
+    desired.endpoint().type_ == EndpointType::LoadBalancer
+        && service.is_some_and(|own| {
+            own.cluster_ip.as_ref() == Some(host) || own.node_port == Some(*port)
+        })
 }
 
 /// Returns the endpoint that the kubeconfig contains, or will contain.

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use guestcluster_api::defaults::Defaults;
+use guestcluster_api::defaults::{Defaults, ENCRYPTION};
 use guestcluster_api::restore::Edit;
 use guestcluster_api::spec::{GuestClusterSpec, Image, MaxPerHostPolicy};
 use guestcluster_api::status::GuestClusterStatus;
@@ -101,6 +101,14 @@ pub(super) fn unset_switches(spec: &mut GuestClusterSpec, status: Option<&GuestC
         }
         spec.max_per_host_policy
             .take_if(|own| *own == MaxPerHostPolicy::Report);
+    }
+}
+
+/// After a rollback, release 0.3.0 stores a revision without the defaults that its machines have.
+pub(super) fn keep_encryption(stored: &mut GuestClusterSpec, guest: &ResolvedGuest) {
+    let own = &mut stored.control_plane.encryption_at_rest;
+    if own.is_none() && guest.defaults().has(ENCRYPTION) {
+        *own = guest.running.control_plane.encryption_at_rest;
     }
 }
 

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
-use crate::model::resolved::ResolvedGuest;
 use guestcluster_api::class::spec_schema;
 use guestcluster_api::defaults::Defaults;
 use guestcluster_api::labels;
@@ -11,9 +10,16 @@ use guestcluster_api::spec::GuestClusterSpec;
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
+use super::resolved::ResolvedGuest;
+use super::revision::halves::one_way_changes;
+use super::revision::staged;
+
 /// Each object in the spec of release 8f77208, followed by its fields. Every operator that reads
 /// `status.newerSettings` knows these, so they need no record. Never add to it.
 const BASELINE: &str = include_str!("newer_settings/baseline.txt");
+
+/// An operator without steps would give new API servers a key or an issuer that the others lack.
+const STEPS: &str = "status.revision.steps";
 
 /// The default of each other field of the schema, by path.
 static NEWER: LazyLock<BTreeMap<String, Value>> = LazyLock::new(|| {
@@ -39,6 +45,7 @@ fn add_fields(parent: &str, schema: &Value, all: &mut BTreeMap<String, Value>) {
 /// Returns whether this operator's schema has a recorded path.
 pub(crate) fn is_known(path: &str) -> bool {
     Defaults::is_known(path)
+        || path == STEPS
         || NEWER.contains_key(&path.split(['[', ']']).step_by(2).collect::<String>())
 }
 
@@ -55,6 +62,9 @@ impl Usage {
     pub(crate) fn of(cluster: &ResolvedGuest) -> Self {
         let spec = cluster.candidate().unwrap_or(&cluster.running);
         let (requested, effective) = (&*cluster.requested, in_use(spec));
+        let needs_steps = cluster.candidate().is_some()
+            && (staged::accepted_only(&cluster.running).is_some()
+                || !one_way_changes(&cluster.running, spec).is_empty());
         Self {
             requested: if requested == spec {
                 effective.clone()
@@ -64,6 +74,7 @@ impl Usage {
             effective: effective
                 .into_iter()
                 .chain(cluster.defaults().paths())
+                .chain(needs_steps.then(|| STEPS.to_owned()))
                 .collect(),
             consent: cluster.annotations().get(labels::DROP_SETTINGS).cloned(),
         }

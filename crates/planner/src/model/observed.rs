@@ -41,7 +41,7 @@ use super::turn::Turn;
 use super::volumes::CsiState;
 
 pub use components::{Components, Refusal};
-pub use etcd::{AlarmKind, EtcdAlarm, EtcdDatabase, EtcdMaintenance};
+pub use etcd::{AlarmKind, EtcdAlarm, EtcdDatabase, EtcdMaintenance, Rewrite};
 pub use guest::{Etcd, EtcdMember, Guest, GuestNode, GuestPod, LocalVolume, PodCounts};
 pub use kubevirt::{
     Launcher, Migratable, Migration, MigrationPolicy, Pause, PodAddresses, Progress, Vm, Vmi,

@@ -131,9 +131,10 @@ impl ResolvedGuest {
         self.specs.as_ref().map_or(&[], |specs| &specs.waiting)
     }
 
-    /// Returns the spec that waits to be promoted.
+    /// Returns the spec that waits to be promoted: the newest one, or the next step towards it.
     pub fn candidate(&self) -> Option<&GuestClusterSpec> {
-        (!self.waiting().is_empty()).then(|| self.newest())
+        let step = self.specs.as_ref()?.steps.iter().flatten().next();
+        (!self.waiting().is_empty()).then(|| step.unwrap_or_else(|| self.newest()))
     }
 
     /// Returns the spec with the edit of a restore, while the one from before is in force.

@@ -2,6 +2,8 @@
 
 pub mod halves;
 pub(crate) mod restore_patch;
+pub mod staged;
+pub mod steps;
 
 use std::sync::Arc;
 
@@ -25,6 +27,8 @@ pub(crate) struct Specs {
     pub(crate) revision: Arc<GuestClusterSpec>,
     /// The fields in which those two differ.
     pub(crate) waiting: Vec<String>,
+    /// The revisions between them.
+    pub(crate) steps: Result<Vec<GuestClusterSpec>, steps::Refusal>,
     /// What a restore with an edit would build.
     pub(crate) after_restore: Option<GuestClusterSpec>,
 }
@@ -42,7 +46,8 @@ pub(super) fn resolve(
         return None;
     }
     let stored = text.and_then(|text| serde_json::from_str(text).ok());
-    let stored = stored.or_else(|| migrate::revision(guest))?;
+    let mut stored = stored.or_else(|| migrate::revision(guest))?;
+    migrate::keep_encryption(&mut stored, guest);
     let patch = accepted
         .restore
         .as_ref()
@@ -64,7 +69,7 @@ pub(super) fn resolve(
     };
     let waited = revision.map_or(&[][..], |own| &own.waiting);
     let (joined, grown, waiting) = if halves::must_wait(&candidate, &stored, waited) {
-        let joined = halves::join(&candidate, &stored);
+        let joined = halves::with_one_way_of(halves::join(&candidate, &stored), &stored);
         let mut grown = halves::grown(joined.clone(), &candidate);
         halves::keep_removed_pools(&mut grown, &candidate, status);
         let waiting = halves::differences(&grown, &candidate);
@@ -81,7 +86,13 @@ pub(super) fn resolve(
     for spec in after_restore.iter_mut().chain([&mut running]) {
         set_addon_namespaces(spec, guest);
     }
+    let class = guest.class().and_then(|class| class.definition.as_deref());
     let specs = Specs {
+        steps: if waiting.is_empty() {
+            Ok(Vec::new())
+        } else {
+            steps::before(&joined, &candidate, status, class)
+        },
         candidate,
         revision: Arc::new(joined),
         waiting,

@@ -30,6 +30,8 @@ pub struct SecurityState {
     pub requests_error: Option<String>,
     /// Whether the guest has NetworkPolicies.
     pub has_policies: Option<bool>,
+    /// While hardening waits: the running Pods that Pod Security would refuse, as the guest names them.
+    pub refused_pods: Option<Result<Vec<String>, String>>,
     /// The PEM certificates of the trusted Kubernetes CAs.
     pub ca_bundle: Option<String>,
     /// The trusted service account keys, as JSON Web Keys.

@@ -58,6 +58,10 @@ operations! {
     Bake: [Step::RemoveImage], undo [on(Feature::OwnImage)];
     /// Kubelets get certificates of the guest's CA.
     VerifyKubelets: [Step::VerifyKubelets], undo [off(Feature::KubeletCertificates)];
+    /// The guest is hardened, and gets an issuer. Neither can be undone once it has begun.
+    Secure: [on(Feature::Security)], undo [];
+    /// The pools' rollouts are paused.
+    PausePools: [on(Feature::PausedPools)], undo [off(Feature::PausedPools)];
     /// The guest gets an add-on and a group binding.
     Addons: [on(Feature::Addons)], undo [off(Feature::Addons)];
     /// It admits every source, and exposes a LoadBalancer Service.
@@ -148,6 +152,7 @@ impl Operation {
                 | Self::Drain
                 | Self::DrainTaint
                 | Self::CloseWindow
+                | Self::PausePools
                 | Self::RefusedRestore
                 | Self::ReplaceCa
                 | Self::OverQuota
@@ -166,6 +171,7 @@ impl Operation {
             Self::Upgrade
             | Self::Bake
             | Self::VerifyKubelets
+            | Self::Secure
             | Self::Rotate
             | Self::DeleteFirst => super::WORKERS.len(),
             Self::ScaleDown | Self::Hang | Self::RenamePool | Self::Replace => 1,

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use guestcluster_api::conditions::ConditionType;
 use guestcluster_api::spec::GuestClusterSpec;
-use guestcluster_api::updates::Effect;
+use guestcluster_api::updates::{Effect, KUBE_PROXY};
 use guestcluster_planner::facts::machines::POST_COMMANDS_PERIOD;
 use serde_json::Value;
 
@@ -49,6 +49,14 @@ pub enum Origin {
     Class,
 }
 
+/// Whether the edit needs a promotion.
+pub(super) fn replaces_machines(edit: &Edit) -> bool {
+    matches!(
+        Effect::of(&edit.field),
+        Some(Effect::Rollout | Effect::OneWay)
+    ) && edit.field != KUBE_PROXY
+}
+
 impl Circumstance {
     /// Returns those in which the edit can be made.
     pub fn of(edit: &Edit) -> Vec<Self> {
@@ -62,9 +70,8 @@ impl Circumstance {
             Self::Restored,
             Self::Recreated,
         ];
-        // Downgrades are refused.
-        all.extend((edit.field != "version").then_some(Self::Reverted));
-        all.extend((Effect::of(&edit.field) == Some(Effect::Rollout)).then_some(Self::Blocked));
+        all.extend(edit.is_reversible().then_some(Self::Reverted));
+        all.extend(replaces_machines(edit).then_some(Self::Blocked));
         all.extend((split(&edit.before)[0] == split(&edit.after)[0]).then_some(Self::Revised));
         all.extend(waiting::origins(edit).into_iter().map(Self::Waiting));
         all

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::defaults::Defaults;
-use guestcluster_api::updates::Effect;
 use guestcluster_planner::fleet::upkeep::rollout_progress;
 use serde_json::{Value, json};
 
@@ -20,7 +19,7 @@ pub(super) fn origins(edit: &Edit) -> Vec<Origin> {
         [&edit.before, &edit.after].map(|spec| !spec["controlPlane"]["oidc"].is_null());
     let [old, new] = [&edit.before, &edit.after].map(|json| spec(json).workers.len());
     let filled = |json| Defaults::for_new_guest(&spec(json)).filled(&spec(json));
-    if Effect::of(&edit.field) != Some(Effect::Rollout)
+    if !super::circumstance::replaces_machines(edit)
         || filled(&edit.before) == filled(&edit.after)
         || edit.is_refused()
         || (had && !has)

@@ -3,7 +3,7 @@
 use guestcluster_api::names;
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_planner::facts::endpoint::server;
-use guestcluster_planner::model::action::{Action, FirstBoot, Kind, VersionedRef};
+use guestcluster_planner::model::action::{Action, EtcdOperation, FirstBoot, Kind, VersionedRef};
 use guestcluster_planner::model::desired::Identity;
 use guestcluster_planner::model::observed::GuestPod;
 use k8s_openapi::jiff::Timestamp;
@@ -76,7 +76,7 @@ impl World {
             Action::Credentials(action) => return self.act_on_credentials(action),
             Action::SetHibernated(vm, since) => return self.set_hibernated(vm, *since),
             Action::LoadBalancer(action) => return self.update_load_balancer(action),
-            Action::MaintainEtcd(_) => return self.reach_guest(),
+            Action::MaintainEtcd(operation) => return self.maintain_etcd(operation),
             Action::MoveLeader { to, .. } => {
                 self.reach_guest()?;
                 self.guest.leader = Some(*to);
@@ -93,6 +93,7 @@ impl World {
             | Action::WriteConfiguration { .. }
             | Action::MoveEndpoint { .. }
             | Action::UpgradeAddons { .. }
+            | Action::StopKubeProxy(_)
             | Action::SetDrain { .. }
             | Action::KeepPods(_)
             | Action::Evict { .. }
@@ -100,6 +101,19 @@ impl World {
             | Action::ApplyCni { .. } => return self.act_in_guest(action),
             Action::Security(action) => self.answer_request(action)?,
             Action::RepairAttachment(_) => return Err("attachments are not simulated".to_owned()),
+        }
+        Ok(())
+    }
+
+    fn maintain_etcd(&mut self, operation: &EtcdOperation) -> Result<(), String> {
+        self.reach_guest()?;
+        let history = &mut self.etcd_maintenance;
+        match operation {
+            EtcdOperation::Compact(revision) => history.compacted = Some((self.now, *revision)),
+            EtcdOperation::Defragment(machine) => {
+                history.defragmented.insert(machine.clone(), self.now);
+            }
+            EtcdOperation::Disarm(_) => {}
         }
         Ok(())
     }
@@ -172,6 +186,7 @@ impl World {
                 self.guest.sans = names.iter().cloned().collect();
                 self.guest.sans.insert(endpoint.0.clone());
             }
+            Action::StopKubeProxy(stops) => self.guest.is_kube_proxy_stopped = *stops,
             Action::MoveEndpoint { server } => self.guest.server = Some(server.clone()),
             Action::UpgradeAddons { version } => {
                 let repository = self
@@ -267,6 +282,11 @@ impl World {
             self.reach_guest()?;
             let expiry = self.now + TOKEN_TTL;
             self.guest.tokens.insert(token.clone(), expiry);
+        }
+        if config.boot == FirstBoot::Init {
+            self.has_kube_proxy |= self
+                .in_force()
+                .is_some_and(|own| own.running.addons.kube_proxy != Some(false));
         }
         let fields = SecretFields {
             token_id: Some(token.clone()),

@@ -52,6 +52,10 @@ pub enum Feature {
     ClassLabel,
     /// A PVC in the guest that is bound to a local PV.
     LocalVolume,
+    /// Hardening, which includes encryption, and an issuer. They stay on.
+    Security,
+    /// The rollouts of all pools are paused.
+    PausedPools,
 }
 
 impl Feature {
@@ -67,6 +71,8 @@ impl Feature {
         Self::SmallWorkers,
         Self::ClassLabel,
         Self::LocalVolume,
+        Self::Security,
+        Self::PausedPools,
     ];
 
     fn edit(self, spec: &mut GuestClusterSpec, is_on: bool) {
@@ -79,7 +85,15 @@ impl Feature {
                 spec.addons.manifests = from_value(when_on(addons)).unwrap_or_default();
                 spec.security.group_bindings = from_value(when_on(bindings)).unwrap_or_default();
             }
-            Self::ClassLabel | Self::LocalVolume => {}
+            Self::Security if is_on => {
+                spec.security.hardened = true;
+                spec.security.service_account_issuer = Some("https://id.example.com".to_owned());
+            }
+            Self::ClassLabel | Self::LocalVolume | Self::Security => {}
+            Self::PausedPools => spec
+                .workers
+                .iter_mut()
+                .for_each(|pool| pool.rollout.paused = is_on),
             Self::Service => {
                 spec.load_balancers.enabled = is_on.then_some(true).or(spec.load_balancers.enabled);
             }

@@ -4,7 +4,7 @@ use guestcluster_api::labels::{self, Role};
 use guestcluster_api::names;
 use guestcluster_planner::model::action::{CaKind, CredentialsAction, Kind, VersionedRef};
 use guestcluster_planner::model::keys::Keys;
-use guestcluster_planner::model::observed::Secret;
+use guestcluster_planner::model::observed::{EtcdMaintenance, Rewrite, Secret};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
@@ -80,7 +80,23 @@ impl World {
             }
             CredentialsAction::UnbindGroups(allowed) => self.unbind_groups(allowed),
             CredentialsAction::PublishKeys(keys) => self.guest.published_keys = *keys,
-            CredentialsAction::RetireKeys(keys) => self.guest.retired_keys = *keys,
+            CredentialsAction::RewriteSecrets(keys) => {
+                self.check_rewrite();
+                let restore = self.restore().map(|own| own.request.id);
+                let rewritten = Some(Rewrite {
+                    keys: *keys,
+                    restore,
+                    revision: self.next_id(),
+                });
+                self.etcd_maintenance = EtcdMaintenance {
+                    rewritten,
+                    ..EtcdMaintenance::default()
+                };
+            }
+            CredentialsAction::RetireKeys(keys) => {
+                self.note_retired();
+                self.guest.retired_keys = *keys;
+            }
             _ => return Err("not simulated".to_owned()),
         }
         Ok(())

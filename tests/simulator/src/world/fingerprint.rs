@@ -232,6 +232,13 @@ impl World {
         (&guest.cni, &guest.configuration, &guest.addons).hash(hasher);
         (&guest.sans, &guest.server).hash(hasher);
         (&guest.admin_group, guest.published_keys, guest.retired_keys).hash(hasher);
+        let history = &self.etcd_maintenance;
+        (
+            history.rewritten.map(|own| own.keys),
+            history.compacted.is_some(),
+            history.defragmented.len(),
+        )
+            .hash(hasher);
         for (name, node) in &guest.nodes {
             write_node(name, node, hasher);
         }

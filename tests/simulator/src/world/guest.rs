@@ -37,6 +37,8 @@ pub(super) struct Guest {
     pub(super) admin_group: Option<String>,
     pub(super) published_keys: guestcluster_planner::model::keys::Keys,
     pub(super) retired_keys: guestcluster_planner::model::keys::Keys,
+    pub(super) traces: super::invariants::servers::Traces,
+    pub(super) is_kube_proxy_stopped: bool,
     /// Version of the add-ons.
     pub(super) addons: Option<String>,
     pub(super) services:

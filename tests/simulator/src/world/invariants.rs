@@ -4,6 +4,7 @@ mod availability;
 mod causes;
 mod disruption;
 mod eviction;
+pub(super) mod servers;
 
 use std::collections::BTreeSet;
 
@@ -37,6 +38,7 @@ pub(super) struct Invariants {
     down: BTreeSet<String>,
     pub(super) workers: availability::History,
     pub(super) causes: causes::Causes,
+    servers: servers::Servers,
     violations: Vec<String>,
 }
 
@@ -108,6 +110,7 @@ impl World {
 
     /// Checks an action just before it is executed.
     pub(super) fn check_action(&mut self, desired: &Desired, observed: &Observed, action: &Action) {
+        self.check_servers();
         if self.is_restore_cleanup(action) {
             return;
         }
@@ -120,6 +123,7 @@ impl World {
             Action::WriteUserData(config) => {
                 self.check_name(&config.metadata);
                 self.check_address(desired, config);
+                self.note_server(desired, config);
                 self.invariants.configured.insert(config.machine.clone());
                 if !config.waits()
                     && config.boot != guestcluster_planner::model::action::FirstBoot::Init

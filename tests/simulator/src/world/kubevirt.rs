@@ -3,6 +3,7 @@
 use guestcluster_api::labels::Role;
 use guestcluster_api::names;
 use guestcluster_api::spec::{Binding, EndpointType};
+use guestcluster_api::updates::ENDPOINT_TYPE;
 use guestcluster_planner::model::action::Kind;
 use guestcluster_planner::model::observed::{Launcher, Migratable, Vm, Vmi};
 
@@ -372,7 +373,9 @@ impl World {
         let Some(cluster) = &self.cluster else {
             return;
         };
-        let is_balanced = cluster.spec.control_plane.endpoint.type_ == EndpointType::LoadBalancer;
+        let mut revision = cluster.status.iter().flat_map(|status| &status.revision);
+        let is_balanced = cluster.spec.control_plane.endpoint.type_ == EndpointType::LoadBalancer
+            && revision.all(|own| own.waiting.iter().all(|path| path != ENDPOINT_TYPE));
         if self.has(Fault::NoLoadBalancer) || !is_balanced {
             return;
         }

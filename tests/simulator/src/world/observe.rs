@@ -84,6 +84,7 @@ impl World {
             local_volumes: self.probe_local_volumes(&guest),
             guest,
             etcd,
+            etcd_maintenance: self.etcd_maintenance.clone(),
             endpoint: Probe::NotProbed,
             guest_services: self.probe_services(),
             addons: self.observe_addons(),
@@ -169,6 +170,9 @@ impl World {
             server: self.guest.server.clone(),
             addons: self.guest.addons.clone(),
             kube_proxy: None,
+            is_kube_proxy_stopped: self
+                .has_kube_proxy
+                .then_some(self.guest.is_kube_proxy_stopped),
             admin_group: self.guest.admin_group.clone(),
             group_bindings: self.bound_groups(),
             published_keys: self.guest.published_keys,

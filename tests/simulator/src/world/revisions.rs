@@ -83,12 +83,13 @@ impl World {
             .is_some_and(|phase| phase != RolloutPhase::Completed)
     }
 
-    /// A healthy guest holds a rollout only with its quota or its maintenance windows.
+    /// A healthy guest holds a rollout only with its quota, its maintenance windows or a paused pool.
     pub(super) fn may_hold_rollout(&self, spec: &GuestClusterSpec) -> bool {
         let mut quotas = self.class.iter().flat_map(|class| &class.spec.quota);
         quotas.any(|quota| quota.cpu.is_some())
             || !spec.maintenance.windows.is_empty()
             || spec.maintenance.frozen_until.is_some()
+            || spec.workers.iter().any(|pool| pool.rollout.paused)
     }
 
     /// The canary has a clock of its own, and finishes its update within a tick.

@@ -1,5 +1,8 @@
-//! Simulates the certificate requests of kubelets.
+//! Simulates the certificate requests of kubelets, Pod Security's check, and the issuer's ConfigMap.
 
+use std::sync::Arc;
+
+use guestcluster_api::names;
 use guestcluster_pki::{RequestedIdentity, Subject};
 use guestcluster_planner::facts::probes::needs_requests;
 use guestcluster_planner::model::security::{CertificateRequest, SecurityAction, SecurityState};
@@ -10,9 +13,25 @@ impl World {
     /// Each Node asks once for each address that its VM gets.
     pub(super) fn observe_security(&self) -> SecurityState {
         let mut state = SecurityState::default();
-        let is_on = self
-            .in_force()
-            .is_some_and(|c| needs_requests(&c.running.security, &self.objects.secrets));
+        let cluster = self.in_force();
+        let security = cluster.as_ref().map(|own| &own.running.security);
+        let is_on = security.is_some_and(|own| needs_requests(own, &self.objects.secrets));
+        state.refused_pods = self
+            .reach_guest()
+            .is_ok()
+            .then(|| Ok(self.refused_pods.clone()));
+        if security.is_some_and(|own| own.service_account_issuer.is_some()) {
+            let secret = self
+                .objects
+                .secrets
+                .get(&names::secrets::service_account(self.cluster_name()));
+            let trusted = secret.map(|own| own.keys.other.into_iter().chain([own.keys.signing]));
+            state.keys =
+                trusted.map(|all| all.map(|own| [("kid", own.to_string())].into()).collect());
+            state.published = Some(Box::new(
+                self.issuer.as_deref().cloned().unwrap_or_default(),
+            ));
+        }
         let requests = self.guest.nodes.keys().filter_map(|node| {
             let address = self.objects.vmis.get(node)?.address.as_ref()?;
             let subject = Subject {
@@ -35,6 +54,10 @@ impl World {
     }
 
     pub(super) fn answer_request(&mut self, action: &SecurityAction) -> Result<(), String> {
+        if let SecurityAction::PublishIssuer(object) = action {
+            self.issuer = serde_json::from_value(object.clone()).ok().map(Arc::new);
+            return Ok(());
+        }
         self.reach_guest()?;
         let SecurityAction::Approve(request) = action else {
             return Err("only valid requests are simulated".to_owned());

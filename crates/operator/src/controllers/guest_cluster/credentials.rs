@@ -12,6 +12,7 @@ use guestcluster_pki::{
 use guestcluster_planner::model::action::{CaKind, CredentialsAction};
 use guestcluster_planner::model::digest::RENDER;
 use guestcluster_planner::model::keys::Keys;
+use guestcluster_planner::model::observed::Rewrite;
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::PartialObjectMeta;
 use serde_json::{Value, json};
@@ -20,6 +21,7 @@ use super::execute::credentials::Credentials;
 use super::guest_clients::GuestWriter;
 use super::state::ClusterState;
 use crate::error::Error;
+use crate::guest::api::NextPage;
 use crate::json_pointer;
 
 pub(super) async fn execute(
@@ -59,7 +61,12 @@ pub(super) async fn execute(
                 .write(state, async |api| api.publish_cas(&bundle, *keys).await)
                 .await
         }
-        CredentialsAction::RetireKeys(keys) => retire(guest, *keys, state).await,
+        CredentialsAction::RewriteSecrets(keys) => rewrite(guest, *keys, state).await,
+        CredentialsAction::RetireKeys(keys) => {
+            guest
+                .write(state, async |api| api.finish_rotation(*keys).await)
+                .await
+        }
         CredentialsAction::SetEndpoint {
             service,
             selects,
@@ -198,30 +205,40 @@ async fn rotate(
     Ok(())
 }
 
-/// Rewrites the next page of Secrets, and finishes after the last.
-async fn retire(guest: GuestWriter<'_>, keys: Keys, state: &mut ClusterState) -> Result<(), Error> {
-    // A restore brings back Secrets that earlier pages have covered.
-    let restore = guest
-        .run
-        .status
-        .restore
-        .as_ref()
-        .map(|restore| restore.request.id);
-    let pass = format!("{keys} {restore:?}");
-    let cursor = state.rewrite.take().filter(|(of, _)| *of == pass);
-    let mut cursor = cursor.map(|(_, cursor)| cursor);
-    let is_encrypted = guest.run.scope.desired.control_plane.encrypts();
+/// Rewrites the next page of Secrets. After a failure, the same page is next.
+async fn rewrite(
+    guest: GuestWriter<'_>,
+    keys: Keys,
+    state: &mut ClusterState,
+) -> Result<(), Error> {
+    let restore = guest.run.status.restore.as_ref().map(|own| own.request.id);
+    let begun = state
+        .rewrite
+        .clone()
+        .filter(|(of, _)| *of == (keys, restore));
+    let mut next = NextPage::None(0);
     let write = guest.write(state, async |api| {
-        if is_encrypted {
-            cursor = api.rewrite_secrets(cursor.as_deref()).await?;
-        }
-        if cursor.is_none() {
-            api.finish_rotation(keys).await?;
-        }
+        next = api
+            .rewrite_secrets(begun.as_ref().map(|(_, cursor)| &**cursor))
+            .await?;
         Ok(())
     });
-    // A failure starts again from the first page, because its cursor may have expired.
     write.await?;
-    state.rewrite = cursor.map(|cursor| (pass, cursor));
+    state.rewrite = match next {
+        NextPage::At(cursor) => Some(((keys, restore), cursor)),
+        NextPage::None(revision) => {
+            // A restore may have taken etcd back behind the last compaction.
+            let history = &mut state.etcd_tasks.history;
+            (history.rewritten, history.compacted) = (
+                Some(Rewrite {
+                    keys,
+                    restore,
+                    revision,
+                }),
+                None,
+            );
+            None
+        }
+    };
     Ok(())
 }

@@ -6,6 +6,7 @@ use guestcluster_planner::facts::machines::{Phase, recorded};
 use guestcluster_planner::model::action::{Action, CredentialsAction, Kind, RestoreAction};
 use guestcluster_planner::model::observed::Observed;
 use guestcluster_planner::model::resolved::ResolvedGuest;
+use guestcluster_planner::model::revision::steps::describe;
 use guestcluster_planner::model::security::SecurityAction;
 use guestcluster_runtime::error::{Class, Classify};
 use guestcluster_runtime::events::{EventRecord, Events, Severity};
@@ -49,12 +50,18 @@ pub(crate) async fn publish_transitions(
 
 /// `cluster` is from before the promotion.
 pub(super) async fn publish_promotion(recorder: &Events, cluster: &ResolvedGuest) {
-    if cluster.candidate().is_some() {
+    if let Some(next) = cluster.candidate() {
+        let step =
+            (next != cluster.newest()).then(|| format!(", starting with {}", describe(next)));
         let event = EventRecord {
             severity: Severity::Normal,
             reason: "RolloutStarted",
             action: "Reconcile",
-            text: format!("Rolling out the edit of {}", cluster.waiting().join(", ")),
+            text: format!(
+                "Rolling out the edit of {}{}",
+                cluster.waiting().join(", "),
+                step.unwrap_or_default()
+            ),
             about: None,
         };
         recorder.publish(cluster, event).await;

@@ -339,6 +339,7 @@ async fn execute_action(
         | Action::WriteConfiguration { .. }
         | Action::MoveEndpoint { .. }
         | Action::UpgradeAddons { .. }
+        | Action::StopKubeProxy(_)
         | Action::ApplyCni { .. } => {
             guest
                 .write(state, async |api| {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use guestcluster_external_apis::multus::NetworkAttachmentDefinition;
 use guestcluster_planner::fleet::class::sequence::DryRun;
 use guestcluster_planner::model::drift::{Managed, State};
+use guestcluster_planner::model::keys::Keys;
 use guestcluster_planner::model::observed::{Certificate, Etcd, GuestPod, Probe};
 use guestcluster_planner::model::volumes::attachments::Mismatch;
 use guestcluster_runtime::clock::Instant;
@@ -49,7 +50,7 @@ pub struct ClusterState {
     /// The expiry of each CA, by Secret.
     pub ca_expiries: BTreeMap<String, k8s_openapi::jiff::Timestamp>,
     /// How far the guest's Secrets have been rewritten: for which keys and restore, and the next page.
-    pub rewrite: Option<(String, String)>,
+    pub rewrite: Option<((Keys, Option<u32>), String)>,
     /// Why machines and guest components do not start.
     pub diagnostics: Diagnostics,
     /// The guest's LoadBalancer Services.

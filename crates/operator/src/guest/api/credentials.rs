@@ -6,6 +6,7 @@ use guestcluster_api::labels;
 use guestcluster_pki::BootstrapToken;
 use guestcluster_planner::features::credentials::ADMIN_BINDING;
 use guestcluster_planner::model::keys::Keys;
+use guestcluster_runtime::error::Error as CallError;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
@@ -23,6 +24,14 @@ const PAGE_SIZE: u32 = 12;
 const SIGNATURE_PREFIX: &str = "jws-kubeconfig-";
 /// API servers only ever add CAs to it, and recreate it when it is deleted.
 const EXTENSION_CAS: &str = "extension-apiserver-authentication";
+
+/// What follows a page of a rewrite.
+pub(crate) enum NextPage {
+    /// The page with this cursor.
+    At(String),
+    /// Nothing. The rewrite was complete at this revision of etcd.
+    None(u64),
+}
 
 pub(super) fn keys(cluster_info: &ConfigMap, annotation: &str) -> Keys {
     Keys::parse(
@@ -92,19 +101,30 @@ impl GuestApi<'_> {
         .await
     }
 
-    /// Encrypts one page of Secrets with the current key. Returns the next page's cursor.
-    pub(crate) async fn rewrite_secrets(
-        &self,
-        cursor: Option<&str>,
-    ) -> Result<Option<String>, Error> {
+    /// Encrypts one page of Secrets with the current key.
+    pub(crate) async fn rewrite_secrets(&self, cursor: Option<&str>) -> Result<NextPage, Error> {
         let client = self.client().await?;
-        let mut params = ListParams::default().limit(PAGE_SIZE);
-        params.continue_token = cursor.map(str::to_owned);
         let all = Api::<Secret>::all(client.clone());
-        let page = self
-            .calls
-            .with_timeout("list Secrets".to_owned(), all.list_metadata(&params));
-        let page = page.await.map_err(Error::Guest)?;
+        let list = async |cursor: Option<&str>, limit| {
+            let mut params = ListParams::default().limit(limit);
+            params.continue_token = cursor.map(str::to_owned);
+            let page = all.list_metadata(&params);
+            self.calls
+                .with_timeout("list Secrets".to_owned(), page)
+                .await
+        };
+        let page = match list(cursor, PAGE_SIZE).await {
+            // A cursor expires when etcd is compacted. The answer has one that goes on from there.
+            Err(CallError::Kube {
+                source: kube::Error::Api(status),
+                ..
+            }) if status.code == 410 => {
+                let next = status.metadata.and_then(|own| own.continue_);
+                list(next.as_deref(), PAGE_SIZE).await
+            }
+            page => page,
+        };
+        let page = page.map_err(Error::Guest)?;
         let writes = page.items.iter().map(async |secret| {
             let (namespace, name) = (secret.namespace().unwrap_or_default(), secret.name_any());
             let api = Api::<Secret>::namespaced(client.clone(), &namespace);
@@ -121,7 +141,18 @@ impl GuestApi<'_> {
             }
         });
         futures::future::try_join_all(writes).await?;
-        Ok(page.metadata.continue_.filter(|cursor| !cursor.is_empty()))
+        if let Some(cursor) = page.metadata.continue_.filter(|cursor| !cursor.is_empty()) {
+            return Ok(NextPage::At(cursor));
+        }
+        let version = list(None, 1)
+            .await
+            .map_err(Error::Guest)?
+            .metadata
+            .resource_version;
+        let revision = version.and_then(|version| version.parse().ok());
+        revision
+            .map(NextPage::None)
+            .ok_or_else(|| Error::Malformed("a list has no resourceVersion".to_owned()))
     }
 
     /// Makes aggregated API servers forget the old CAs, and records the end of the rotation.

@@ -8,13 +8,15 @@ use guestcluster_planner::model::version::minor_release;
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
+use kube::api::{Patch, PatchParams};
 use kube::core::PartialObjectMeta;
-use kube::{Api, Client};
+use kube::{Api, Client, ResourceExt};
 use serde_json::json;
 
 use super::GuestApi;
 use crate::error::Error;
 
+const NO_NODE: &str = "guestcluster.dev/kube-proxy";
 const KUBELET_CLIENT_BINDING: &str = "kubeadm:apiserver-kubelet-client";
 
 impl GuestApi<'_> {
@@ -37,10 +39,49 @@ impl GuestApi<'_> {
         .await
     }
 
-    pub(super) async fn kube_proxy(&self, client: &Client) -> Result<Option<PodCounts>, Error> {
+    /// Returns kube-proxy's Pods unless it is stopped, and whether it is, if kubeadm has installed it.
+    pub(super) async fn kube_proxy(
+        &self,
+        client: &Client,
+    ) -> Result<(Option<PodCounts>, Option<bool>), Error> {
         let api = Api::<DaemonSet>::namespaced(client.clone(), "kube-system");
-        let found = self.calls.read(&api, "kube-proxy").await;
-        Ok(found.map_err(Error::Guest)?.and_then(pod_counts))
+        let Some(set) = self
+            .calls
+            .read(&api, "kube-proxy")
+            .await
+            .map_err(Error::Guest)?
+        else {
+            return Ok((None, None));
+        };
+        let selector = set
+            .spec
+            .as_ref()
+            .and_then(|spec| spec.template.spec.as_ref()?.node_selector.as_ref());
+        if selector.is_some_and(|own| own.contains_key(NO_NODE)) {
+            return Ok((None, Some(true)));
+        }
+        let is_kubeadms = set
+            .managed_fields()
+            .iter()
+            .any(|own| own.manager.as_deref() == Some("kubeadm"));
+        Ok((pod_counts(set), is_kubeadms.then_some(false)))
+    }
+
+    /// Gives kube-proxy a selector that no Node matches, or removes that.
+    pub(crate) async fn stop_kube_proxy(&self, stops: bool) -> Result<(), Error> {
+        let api = Api::<DaemonSet>::namespaced(self.client().await?, "kube-system");
+        let selector = json!({ NO_NODE: stops.then_some("true") });
+        let patch = Patch::Merge(
+            json!({ "spec": { "template": { "spec": { "nodeSelector": selector } } } }),
+        );
+        let params = PatchParams::default();
+        let patched = api.patch_metadata("kube-proxy", &params, &patch);
+        let call = "patch DaemonSet kube-proxy".to_owned();
+        self.calls
+            .with_timeout(call, patched)
+            .await
+            .map_err(Error::Guest)
+            .map(drop)
     }
 
     /// Applies the add-on defaults that kubeadm has changed since version `previous`.

@@ -12,6 +12,7 @@ use kube::ResourceExt;
 use super::{MANUAL, SCHEDULE};
 use crate::model::desired::Identity;
 use crate::model::resolved::ResolvedGuest;
+use crate::model::version::minor_release;
 
 const MAX_AGE_AT_UPGRADE: SignedDuration = SignedDuration::from_hours(6);
 
@@ -73,10 +74,22 @@ impl Entry<'_> {
     }
 
     /// Returns whether an upgrade may rely on the backup. Retention may soon delete a scheduled one,
-    /// and an upgrade can wait for days after an earlier one.
+    /// an upgrade can wait for days after an earlier one, and each of its steps needs its own.
     pub(super) fn serves_upgrade(&self, cluster: &ResolvedGuest, now: Timestamp) -> bool {
         let ended = self.status.completion_time.as_ref();
+        let running = cluster
+            .status
+            .as_ref()
+            .and_then(|own| minor_release(own.version.as_ref()?));
+        let saved = self
+            .status
+            .kubernetes_version
+            .as_deref()
+            .and_then(minor_release);
         self.follows_spec_of(cluster)
+            && saved
+                .zip(running)
+                .is_none_or(|(saved, running)| saved == running)
             && self.trigger() != Some(SCHEDULE)
             && ended.is_none_or(|ended| now.duration_since(ended.0) < MAX_AGE_AT_UPGRADE)
     }

@@ -3,7 +3,7 @@
 use guestcluster_api::conditions::Reason;
 use guestcluster_api::operations::Activity;
 
-use crate::facts::{Context, revision, window};
+use crate::facts::{Context, revision, steps, window};
 use crate::lifecycle::{Flow, PlanBuilder};
 
 /// The backup controller takes a backup when this blocker appears in status.
@@ -12,7 +12,9 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         return Flow::Next;
     }
     let lack = revision::lacks(context.images()).filter(|_| {
-        context.desired.calendar().wait(context.now).is_none() && context.runs(Activity::Rollout)
+        context.desired.calendar().wait(context.now).is_none()
+            && context.runs(Activity::Rollout)
+            && steps::hold(context).is_none()
     });
     let mut blockers = context.creation_blockers.values().chain(&lack);
     if let Some(blocker) = blockers.find(|blocker| blocker.reason == Reason::AwaitingBackup) {

@@ -54,7 +54,8 @@ fn awaited(images: Images<'_>) -> Blocker {
             .1,
         )
     });
-    blocker.unwrap_or_else(|| baking::progress(images.observed, images.desired.requested_version()))
+    let next = images.desired.candidate().unwrap_or(images.desired);
+    blocker.unwrap_or_else(|| baking::progress(images.observed, &next.version))
 }
 
 fn requester(facts: &Facts<'_>) -> &'static str {

@@ -12,7 +12,9 @@ use guestcluster_api::operations::Activity;
 use guestcluster_api::spec::RotationStep;
 
 use crate::facts::Context;
-use crate::facts::rotation::{creation_blocker, is_outdated, is_torn, is_unpublished};
+use crate::facts::rotation::{
+    Retirement, creation_blocker, is_outdated, is_torn, is_unpublished, retirement,
+};
 use crate::lifecycle::{Flow, PlanBuilder};
 use crate::manifests::security::issuer;
 use crate::model::action::{Action, CaKind, CredentialsAction};
@@ -34,9 +36,9 @@ pub(super) fn pending(context: &Context<'_>) -> Option<String> {
         };
         return Some(format!("the replacement of {}{hint}", machine.name));
     }
-    let Some(guest) = context.initialised_guest() else {
+    if context.initialised_guest().is_none() {
         return Some("the guest's API to respond".to_owned());
-    };
+    }
     if creation_blocker(context).is_some() {
         return Some("the Secrets and cluster-info to be updated".to_owned());
     }
@@ -58,8 +60,16 @@ pub(super) fn pending(context: &Context<'_>) -> Option<String> {
             "the new key to have been in ConfigMap {name} for two minutes"
         ));
     }
-    (keys.serial > 0 && keys.other.is_none() && guest.retired_keys != keys)
-        .then(|| "the guest's Secrets to be rewritten".to_owned())
+    Some(match retirement(context)? {
+        Retirement::Rollout(machine) => format!("the replacement of {machine}"),
+        Retirement::Rewrite | Retirement::Finish => {
+            "the guest's Secrets to be rewritten".to_owned()
+        }
+        Retirement::Compact(_) | Retirement::Defragment => {
+            "etcd to discard the earlier form of each Secret, which needs every member to be ready"
+                .to_owned()
+        }
+    })
 }
 
 pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
@@ -94,21 +104,29 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         return Flow::Stop;
     }
     let is_rolled_out = || !context.machines.values().any(|m| is_outdated(context, m));
-    let guest = context.initialised_guest();
-    let is_unretired =
-        keys.serial > 0 && keys.other.is_none() && guest.is_some_and(|g| g.retired_keys != keys);
-    if is_unpublished(context, keys) {
-        plan.push(Action::Credentials(CredentialsAction::PublishKeys(keys)));
-    } else if is_unretired && is_rolled_out() {
-        plan.push(Action::Credentials(CredentialsAction::RetireKeys(keys)));
-    }
+    let retirement = retirement(context);
+    let action = match retirement {
+        _ if is_unpublished(context, keys) => Some(CredentialsAction::PublishKeys(keys)),
+        Some(Retirement::Rewrite) => Some(CredentialsAction::RewriteSecrets(keys)),
+        Some(Retirement::Finish) => Some(CredentialsAction::RetireKeys(keys)),
+        _ => None,
+    };
+    plan.inner.actions.extend(action.map(Action::Credentials));
     // An outage long after a rotation is not part of it.
-    let is_over =
-        keys.other.is_none() && keys.next(target).is_none() && !is_unretired && is_rolled_out();
+    let is_over = keys.other.is_none()
+        && keys.next(target).is_none()
+        && retirement.is_none()
+        && is_rolled_out();
     if let Some(cause) = pending.filter(|_| !is_over) {
+        // A first encryption key comes without a rotation.
+        let subject = if target.is_some() {
+            "The rotation"
+        } else {
+            "The change of keys"
+        };
         plan.block(
             Reason::Rotating,
-            format!("The rotation is waiting for {cause}"),
+            format!("{subject} is waiting for {cause}"),
         );
     }
     Flow::Next

@@ -1,11 +1,12 @@
 //! Defragments etcd members one at a time, and recovers from alarms.
 
 use guestcluster_api::labels::Role;
-use k8s_openapi::jiff::SignedDuration;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::facts::Context;
 use crate::facts::etcd::{FULL_PERCENT, NEARLY_FULL_PERCENT, alarm};
 use crate::facts::machines::{MachineView, Phase};
+use crate::facts::rotation::{Retirement, retirement};
 use crate::lifecycle::{Flow, PlanBuilder};
 use crate::model::action::{Action, EtcdOperation};
 use crate::model::observed::{AlarmKind, Etcd, EtcdAlarm, EtcdDatabase, EtcdMember};
@@ -43,7 +44,9 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
         Some(alarm) => Some(Action::MaintainEtcd(EtcdOperation::Disarm(*alarm))),
         None if etcd.has_alarm(AlarmKind::Corrupt) => None,
         None if etcd.has_alarm(AlarmKind::NoSpace) => reclaim_space(context, etcd),
-        None if is_stable(context, plan, etcd) => defragment_next(context, etcd),
+        None if is_stable(context, plan, etcd) => {
+            purge(context, plan, etcd).or_else(|| defragment_next(context, etcd))
+        }
         None => None,
     };
     if let Some(action) = action {
@@ -141,15 +144,39 @@ fn defragment_next(context: &Context<'_>, etcd: &Etcd) -> Option<Action> {
                 && last.is_none_or(|at| context.now.duration_since(*at) >= interval)
         })
     })?;
-    Some(
-        match etcd.members.iter().find(|other| other.id != member.id) {
-            Some(other) if etcd.leader == Some(member.id) => Action::MoveLeader {
-                from: member.name.clone(),
-                to: other.id,
-            },
-            _ => defragment(member),
+    Some(defragment_follower(etcd, member))
+}
+
+fn defragment_follower(etcd: &Etcd, member: &EtcdMember) -> Action {
+    match etcd.members.iter().find(|other| other.id != member.id) {
+        Some(other) if etcd.leader == Some(member.id) => Action::MoveLeader {
+            from: member.name.clone(),
+            to: other.id,
         },
-    )
+        _ => defragment(member),
+    }
+}
+
+/// Discards what the Secrets were before their rewrite, so that no later backup has it.
+fn purge(context: &Context<'_>, plan: &mut PlanBuilder, etcd: &Etcd) -> Option<Action> {
+    let history = &context.observed.etcd_maintenance;
+    let may_retry = |last: Timestamp| context.now.duration_since(last) >= FOLLOW_UP_INTERVAL;
+    let action = match retirement(context)? {
+        Retirement::Compact(revision) => (history.compacted)
+            .is_none_or(|(at, done)| done > 0 || may_retry(at))
+            .then_some(Action::MaintainEtcd(EtcdOperation::Compact(revision))),
+        Retirement::Defragment => next_member(context, etcd, |member| {
+            let failed = history
+                .defragmented
+                .get(&member.name)
+                .filter(|_| history.failed.contains(&member.name));
+            !history.is_defragmented(&member.name) && failed.is_none_or(|at| may_retry(*at))
+        })
+        .map(|member| defragment_follower(etcd, member)),
+        _ => return None,
+    };
+    plan.requeue_at(context.in_seconds(1), "etcd maintenance");
+    action
 }
 
 /// A recovery ends as soon as writes fit, often while the user is still deleting objects. Its

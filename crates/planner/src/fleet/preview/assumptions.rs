@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use guestcluster_api::names;
-use guestcluster_api::spec::CapacityPolicy;
+use guestcluster_api::spec::{CapacityPolicy, EndpointType};
 use guestcluster_api::status::{GuestClusterStatus, MachineStatus};
 use guestcluster_capacity::{Host, Requests};
 use guestcluster_placement::Requirements;
@@ -16,6 +16,8 @@ use crate::manifests::spread;
 use crate::model::action::CaKind;
 use crate::model::desired::Desired;
 use crate::model::observed::{Observed, Probe, Service};
+
+const NEW_ADDRESS: &str = "<load-balancer>";
 
 pub(super) fn start(change: &Change<'_>, now: Timestamp) -> (Desired, State) {
     let current = change.current.unwrap_or(change.desired);
@@ -113,12 +115,18 @@ fn assign_address(service: &mut Service, current: &Desired, status: &GuestCluste
         .as_ref()
         .and_then(|server| server.rsplit_once(':'));
     let assigned = published.filter(|_| current.endpoint().host.is_none());
-    let address = assigned.map_or("<load-balancer>", |(host, _)| host);
+    let address = assigned.map_or(NEW_ADDRESS, |(host, _)| host);
     let port = published.and_then(|(_, port)| port.parse().ok());
     service.node_port.get_or_insert(port.unwrap_or_default());
     service.cluster_ip.get_or_insert_with(|| address.to_owned());
     if service.load_balancer.is_empty() {
-        service.load_balancer.push(address.to_owned());
+        let is_new = matches!(
+            current.endpoint().type_,
+            EndpointType::NodePort | EndpointType::ClusterIp
+        );
+        service
+            .load_balancer
+            .push(if is_new { NEW_ADDRESS } else { address }.to_owned());
     }
 }
 

@@ -45,7 +45,7 @@ pub fn losses(change: &Change<'_>, stored: &Desired, now: Timestamp) -> Vec<Loss
 
 fn all(change: &Change<'_>, current: &Desired, now: Timestamp) -> Vec<Loss> {
     let change = &Change {
-        desired: change.desired.candidate().unwrap_or(change.desired),
+        desired: &change.desired.newest(),
         ..*change
     };
     let (desired, mut state) = assumptions::start(change, now);

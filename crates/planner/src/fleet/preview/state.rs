@@ -43,7 +43,10 @@ impl State {
             .unwrap_or_default()
             .max(*last);
         machines.retain(|machine| machine.name != name);
-        machines.push(entry(name.to_owned(), Phase::Creating));
+        machines.push(MachineStatus {
+            version: Some(desired.version.clone()),
+            ..entry(name.to_owned(), Phase::Creating)
+        });
         self.add_vm(desired, &pool.name, name, Some(now));
         self.add_credentials(desired, name, server.map(endpoint::server));
     }

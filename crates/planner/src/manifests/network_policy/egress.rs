@@ -50,7 +50,8 @@ pub(super) fn rules(desired: &Desired, observed: &Observed) -> Vec<Value> {
         rules.extend(site_egress(settings, &infrastructure));
         rules.push(other_guests());
     }
-    rules.extend(endpoint(desired, observed, &infrastructure));
+    let ways = endpoint_ports(desired, observed).into_iter();
+    rules.extend(ways.filter_map(|way| endpoint(desired, observed, &infrastructure, way)));
     rules.extend(gateway_pods(desired));
     let own = desired.network.isolation.iter();
     let allowed = own.flat_map(|own| &own.allow_to);
@@ -86,13 +87,45 @@ fn other_guests() -> Value {
     })
 }
 
+/// Returns the endpoint's type and port, and the node port while machines move to a load balancer.
+fn endpoint_ports(desired: &Desired, observed: &Observed) -> Vec<(EndpointType, u16)> {
+    let (spec, published) = (desired.endpoint(), address::published(desired, observed));
+    if spec.type_ != EndpointType::LoadBalancer {
+        return Vec::from_iter(published.map(|(_, number)| (spec.type_, number)));
+    }
+    let service = observed
+        .services
+        .get(&names::endpoint_service(&desired.identity.name));
+    let mut servers = observed
+        .secrets
+        .values()
+        .filter_map(|secret| address::parse(secret.server.as_ref()?));
+    let earlier = service.and_then(|own| {
+        servers.find(|(host, number)| {
+            own.node_port == Some(*number)
+                && !own.load_balancer.contains(host)
+                && spec.host.as_ref() != Some(host)
+        })
+    });
+    let own = published
+        .and(u16::try_from(spec.port).ok())
+        .map(|number| (spec.type_, number));
+    own.into_iter()
+        .chain(earlier.map(|(_, number)| (EndpointType::NodePort, number)))
+        .collect()
+}
+
 /// Lets machines reach their API endpoint, unless another rule does.
 ///
 /// A tenant chooses `endpoint.host`, so only what the infrastructure has assigned opens a host.
-fn endpoint(desired: &Desired, observed: &Observed, infrastructure: &[Cidr]) -> Option<Value> {
+fn endpoint(
+    desired: &Desired,
+    observed: &Observed,
+    infrastructure: &[Cidr],
+    (type_, number): (EndpointType, u16),
+) -> Option<Value> {
     let name = names::endpoint_service(&desired.identity.name);
-    let (host, number) = address::published(desired, observed)?;
-    let type_ = desired.endpoint().type_;
+    let (host, _) = address::published(desired, observed)?;
     let hosts: BTreeSet<String> = match type_ {
         EndpointType::ClusterIp | EndpointType::Vip => return None,
         // With Cilium, no CIDR matches a host.

@@ -15,7 +15,9 @@ pub enum CredentialsAction {
     RotateKeys(Keys),
     /// Write the trusted CAs to the guest's `cluster-info`, which joins read.
     PublishKeys(Keys),
-    /// Remove what is left of the old keys in the guest. One action does a part of that.
+    /// Store the next page of the guest's Secrets again, with the current key.
+    RewriteSecrets(Keys),
+    /// Remove what is left of the old CAs in the guest, and record the end of the rotation.
     RetireKeys(Keys),
     /// Take the backends from the endpoint Service, or give them back. Nothing else in it changes.
     SetEndpoint {
@@ -32,7 +34,7 @@ pub enum CredentialsAction {
 
 impl CredentialsAction {
     pub(crate) const fn kind(&self) -> &'static str {
-        guestcluster_api::variant_name! { self => BindAdmins RotateKeys PublishKeys RetireKeys SetEndpoint UnbindGroups }
+        guestcluster_api::variant_name! { self => BindAdmins RotateKeys PublishKeys RewriteSecrets RetireKeys SetEndpoint UnbindGroups }
     }
 
     pub(crate) const fn subject(&self) -> &'static str {
@@ -42,6 +44,7 @@ impl CredentialsAction {
             Self::SetEndpoint { .. } => "selector of the endpoint Service",
             Self::RotateKeys(_) => "CA and key Secrets",
             Self::PublishKeys(_) => "guest ConfigMap cluster-info",
+            Self::RewriteSecrets(_) => "guest Secrets",
             Self::RetireKeys(_) => "guest objects that depend on the old keys",
         }
     }

@@ -11,7 +11,7 @@ impl Action {
             AddFinalizer RecordTakeBack SetOwner Annotate RemoveFinalizer RecordOrdinals
             MintAuthority MintKubeconfig IssueCsiKubeconfig AnnotateNode RepairAttachment Create
             Apply WriteUserData ScrubUserData IssueToken ExtendToken DeleteToken LabelNode UpdateNode ApplyCni
-            WriteConfiguration MoveEndpoint UpgradeAddons RecordDeparture SetServing
+            WriteConfiguration MoveEndpoint UpgradeAddons StopKubeProxy RecordDeparture SetServing
             RuleOutMigration MoveLeader MaintainEtcd Restore SetDrain KeepPods Evict DeleteNode
             RemoveEtcdMember Delete RetainDisk SetHibernated RecordPoolSizes IssueAutoscalerKubeconfig;
             Self::Credentials(action) => action.kind(),
@@ -79,11 +79,13 @@ impl Action {
             }
             Self::MoveLeader { .. } => done("Transferred"),
             Self::MaintainEtcd(EtcdOperation::Disarm(_)) => done("Disarmed"),
-            Self::MaintainEtcd(_) | Self::SetHibernated(_, None) => done("Started"),
+            Self::MaintainEtcd(_) | Self::SetHibernated(_, None) | Self::StopKubeProxy(false) => {
+                done("Started")
+            }
             Self::Restore(action) => action.describe(),
             Self::Credentials(action) => action.describe(),
             Self::Security(action) => action.describe(),
-            Self::SetHibernated(_, Some(_)) => done("Stopped"),
+            Self::SetHibernated(_, Some(_)) | Self::StopKubeProxy(true) => done("Stopped"),
             Self::SetDrain { node, since, .. } => match since {
                 Some(_) => format!("Cordoned guest Node {node}"),
                 None => format!("Uncordoned guest Node {node}"),
@@ -140,6 +142,7 @@ impl Action {
             Self::AnnotateNode(change) => format!("guest Node {}", change.node),
             Self::UpdateNode(update) => format!("guest Node {}", update.node),
             Self::RepairAttachment(mismatch) => mismatch.to_string(),
+            Self::StopKubeProxy(_) => "guest DaemonSet kube-proxy".to_owned(),
             Self::ApplyCni { .. } => "CNI manifests".to_owned(),
             Self::WriteConfiguration { .. } => "guest ConfigMap kubeadm-config".to_owned(),
             Self::MoveEndpoint { server } => format!("endpoint {server}"),

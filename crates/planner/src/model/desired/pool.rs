@@ -52,6 +52,8 @@ pub struct Pool {
     pub max_surge: u32,
     /// Machines that may be missing from `replicas` during a rollout.
     pub max_unavailable: u32,
+    /// Its planned replacements wait.
+    pub is_paused: bool,
     /// Drain timeout. `None` waits for PodDisruptionBudgets indefinitely.
     pub drain_timeout: Option<SignedDuration>,
     /// KubeVirt's `additionalGuestMemoryOverheadRatio`.
@@ -151,6 +153,7 @@ pub(super) fn pools(
         max_surge: 1,
         overhead_ratio: None,
         max_unavailable: 0,
+        is_paused: false,
         drain_timeout: drain_timeout(control_plane.drain_timeout_seconds),
     }];
     let workers = spec.workers.iter();
@@ -198,6 +201,7 @@ fn worker_pool(
             .and_then(|cap| usize::try_from(cap).ok()),
         max_surge,
         max_unavailable,
+        is_paused: worker.rollout.paused,
         drain_timeout: drain_timeout(worker.drain_timeout_seconds),
     }
 }

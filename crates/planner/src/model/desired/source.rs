@@ -17,6 +17,7 @@ use crate::model::newer_settings::Usage;
 use crate::model::resolved::ResolvedGuest;
 use crate::model::revision::Specs;
 use crate::model::revision::restore_patch::{digest, reverted};
+use crate::model::revision::steps::Refusal;
 use crate::model::{access, baking, security};
 
 /// A class may also reject something else, such as its own next revision or an earlier edit.
@@ -35,6 +36,8 @@ pub struct Source {
     pub(crate) spec: Arc<GuestClusterSpec>,
     pub(crate) edit: Edit,
     pub(crate) usage: Usage,
+    /// The revision of its class, as JSON.
+    pub(crate) class: Option<String>,
     /// `status.defaultImages`.
     pub(crate) default_images: BTreeMap<String, String>,
     /// `status.addons` lists the NetworkPolicy engine, and not as being removed.
@@ -96,6 +99,7 @@ impl Source {
             spec: Arc::clone(&cluster.running),
             edit,
             usage: Usage::of(cluster),
+            class: cluster.class().and_then(|class| class.definition.clone()),
             default_images: status.map_or_default(|status| status.default_images.clone()),
             has_policy_engine: status.is_some_and(security::has_policy_engine),
             requests: Requests::of(cluster),
@@ -138,6 +142,17 @@ impl Source {
         known.or((self.edit == Edit::None).then_some(&self.spec))
     }
 
+    /// Returns the revisions that wait. The last is the newest spec.
+    pub(crate) fn route(&self) -> impl Iterator<Item = &GuestClusterSpec> {
+        let specs = self.specs.iter().filter(|specs| !specs.waiting.is_empty());
+        specs.flat_map(|specs| specs.steps.iter().flatten().chain([&specs.candidate]))
+    }
+
+    /// Returns why no steps lead to the newest spec.
+    pub(crate) fn refusal(&self) -> Option<&Refusal> {
+        self.specs.as_ref()?.steps.as_ref().err()
+    }
+
     /// Returns the fields whose edits wait.
     pub(crate) fn waiting(&self) -> &[String] {
         self.specs.as_ref().map_or(&[], |specs| &specs.waiting)
@@ -161,12 +176,36 @@ impl Desired {
     /// Returns the version of an upgrade that waits. [`Self::version`] is the old one meanwhile.
     pub(crate) fn awaited_version(&self) -> Option<&String> {
         let waits = self.source.waiting().iter().any(|path| path == "version");
-        waits.then_some(&self.candidate()?.version)
+        waits.then_some(&self.source.route().last()?.version)
     }
 
     /// Returns `spec.version`, even while it waits.
     pub fn requested_version(&self) -> &String {
         self.awaited_version().unwrap_or(&self.version)
+    }
+
+    /// Assumes that another step of the same edit is in force, and that `next` waits.
+    pub(crate) fn at_step(&self, step: &GuestClusterSpec, next: Option<&Self>) -> Self {
+        let mut desired = self.clone();
+        (desired.version, desired.image) = (step.version.clone(), step.image.clone());
+        desired.control_plane.machine = step.control_plane.machine.clone();
+        for pool in &mut desired.pools {
+            match step.workers.iter().find(|own| own.name == pool.name) {
+                Some(own) => pool.image.clone_from(&own.image),
+                None => pool.machine = step.control_plane.machine.clone(),
+            }
+        }
+        (desired.source.spec, desired.source.specs) = (Arc::new(step.clone()), None);
+        desired.source.candidate = next.map(|next| Box::new(Ok(next.clone())));
+        desired
+    }
+
+    /// Returns what the guest runs once nothing waits.
+    pub(crate) fn newest(&self) -> Cow<'_, Self> {
+        match (self.candidate(), self.source.route().skip(1).last()) {
+            (Some(step), Some(goal)) => Cow::Owned(step.at_step(goal, None)),
+            (candidate, _) => Cow::Borrowed(candidate.unwrap_or(self)),
+        }
     }
 
     /// Assumes that this baked image is in force.

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::jiff::Timestamp;
 
+use crate::model::keys::Keys;
+
 /// An active alarm. It affects all members, and outlives both its cause and its member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EtcdAlarm {
@@ -59,10 +61,31 @@ impl EtcdDatabase {
 pub struct EtcdMaintenance {
     /// An operation is in progress.
     pub running: bool,
-    /// When the last compaction ended, and its revision.
+    /// When the last compaction ended, and its revision, or 0 if it failed.
     pub compacted: Option<(Timestamp, u64)>,
     /// When the last defragmentation ended, by machine.
     pub defragmented: BTreeMap<String, Timestamp>,
     /// Machines whose last defragmentation failed.
     pub failed: BTreeSet<String>,
+    /// The last complete rewrite of the guest's Secrets.
+    pub rewritten: Option<Rewrite>,
+}
+
+impl EtcdMaintenance {
+    /// Returns whether the member's database has lost what the last compaction freed.
+    pub(crate) fn is_defragmented(&self, machine: &str) -> bool {
+        self.defragmented.get(machine).copied() >= self.compacted.map(|(at, _)| at)
+            && !self.failed.contains(machine)
+    }
+}
+
+/// A rewrite of all Secrets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Rewrite {
+    /// The keys that it used.
+    pub keys: Keys,
+    /// The ID of the last restore before it. A later one brings back what it has replaced.
+    pub restore: Option<u32>,
+    /// From this revision of etcd on, each Secret has those keys.
+    pub revision: u64,
 }

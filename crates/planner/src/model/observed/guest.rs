@@ -26,6 +26,8 @@ pub struct Guest {
     pub addons: Option<String>,
     /// kube-proxy's Pods. `None` if there is no DaemonSet that replaces them by itself.
     pub kube_proxy: Option<PodCounts>,
+    /// Whether the operator has stopped kubeadm's DaemonSet kube-proxy, if the guest has that.
+    pub is_kube_proxy_stopped: Option<bool>,
     /// The group that the operator's ClusterRoleBinding makes administrators.
     pub admin_group: Option<String>,
     /// What the ClusterRoleBindings of `spec.security.groupBindings` grant.

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use guestcluster_api::spec::{
-    ControlPlane, Endpoint, GuestClusterSpec, MaxPerHostPolicy, WorkerPool,
+    ControlPlane, Endpoint, EndpointType, GuestClusterSpec, MaxPerHostPolicy, WorkerPool,
 };
 use guestcluster_api::status::GuestClusterStatus;
-use guestcluster_api::updates::Effect;
+use guestcluster_api::updates::{Effect, KUBE_PROXY, immutable_values};
 use serde_json::{Value, json};
 
 use crate::model::access::{has_provider, sign_in, without_provider};
@@ -27,6 +27,12 @@ pub fn join(newest: &GuestClusterSpec, revision: &GuestClusterSpec) -> GuestClus
     spec.network.mtu.machine = old.network.mtu.machine;
     spec.security.hardened = old.security.hardened;
     spec.security.kubelet_certificates = old.security.kubelet_certificates;
+    // The host of such an endpoint is of no use behind a load balancer.
+    if let type_ @ (EndpointType::NodePort | EndpointType::ClusterIp) =
+        old.control_plane.endpoint.type_
+    {
+        set_endpoint_type(&mut spec, type_);
+    }
     spec.control_plane = ControlPlane {
         drain_timeout_seconds: spec.control_plane.drain_timeout_seconds,
         endpoint: Endpoint {
@@ -54,6 +60,33 @@ pub fn join(newest: &GuestClusterSpec, revision: &GuestClusterSpec) -> GuestClus
         *bindings = granted;
     }
     spec
+}
+
+/// Gives a spec the one-way settings of another.
+pub fn with_one_way_of(mut spec: GuestClusterSpec, other: &GuestClusterSpec) -> GuestClusterSpec {
+    spec.control_plane.encryption_at_rest = other.control_plane.encryption_at_rest;
+    spec.security
+        .service_account_issuer
+        .clone_from(&other.security.service_account_issuer);
+    set_endpoint_type(&mut spec, other.control_plane.endpoint.type_);
+    spec
+}
+
+fn set_endpoint_type(spec: &mut GuestClusterSpec, type_: EndpointType) {
+    let endpoint = &mut spec.control_plane.endpoint;
+    endpoint.type_ = type_;
+    if type_ != EndpointType::LoadBalancer {
+        (endpoint.load_balancer_class, endpoint.source_ranges) = (None, None);
+    }
+}
+
+/// Returns the one-way fields that differ, and that machines depend on.
+pub(crate) fn one_way_changes(old: &GuestClusterSpec, new: &GuestClusterSpec) -> Vec<&'static str> {
+    let [old, new] = [old, new].map(|spec| immutable_values(spec, ""));
+    let paths = Effect::OneWay.fields().iter().copied();
+    paths
+        .filter(|path| *path != KUBE_PROXY && old[path] != new[path])
+        .collect()
 }
 
 /// Returns the machines' half alone.
@@ -153,11 +186,12 @@ fn extra_pools(spec: &GuestClusterSpec, other: &GuestClusterSpec) -> Vec<String>
 }
 
 /// Returns the fields and pools in which two specs differ.
-pub(super) fn differences(old: &GuestClusterSpec, new: &GuestClusterSpec) -> Vec<String> {
+pub(crate) fn differences(old: &GuestClusterSpec, new: &GuestClusterSpec) -> Vec<String> {
     let [before, after] =
         [old, new].map(|spec| values(spec, &[Effect::Rollout, Effect::InPlace, Effect::Policy]));
     [
         changed(&before, after),
+        Vec::from_iter(one_way_changes(old, new).into_iter().map(str::to_owned)),
         extra_pools(new, old),
         extra_pools(old, new),
     ]
@@ -179,5 +213,6 @@ pub(crate) fn must_wait(
     let has_new_pool = !extra_pools(newest, &revision).is_empty();
     let is_replaced = |pool: &String| has_new_pool || waiting.contains(pool);
     !changed(&templates(&revision), templates(newest)).is_empty()
+        || !one_way_changes(&revision, newest).is_empty()
         || extra_pools(&revision, newest).iter().any(is_replaced)
 }

@@ -10,6 +10,7 @@ use crate::features::baking::condition as baking;
 use crate::lifecycle::kubeadm::outdated_addons;
 use crate::manifests;
 use crate::model::action::Action;
+use crate::model::revision::steps::describe;
 
 /// Blocker reasons that indicate a change in progress.
 const IN_PROGRESS: [Reason; 12] = [
@@ -82,7 +83,24 @@ fn with_blocker(facts: &Facts<'_>, (status, reason, message): Verdict) -> Verdic
 }
 
 pub(super) fn up_to_date(facts: &Facts<'_>) -> Verdict {
-    if let Some(verdict) = blocked_by(facts, &[Reason::AwaitingBackup]) {
+    let (status, reason, mut message) = currency(facts);
+    if let Some(revision) = facts
+        .status
+        .revision
+        .as_ref()
+        .filter(|own| !own.steps.is_empty())
+    {
+        let running = describe(&facts.desired.source.spec);
+        message = format!(
+            "{message}. Running {running}; next: {}",
+            revision.steps.join(", then ")
+        );
+    }
+    (status, reason, message)
+}
+
+fn currency(facts: &Facts<'_>) -> Verdict {
+    if let Some(verdict) = blocked_by(facts, &[Reason::AwaitingBackup, Reason::StepBlocked]) {
         return verdict;
     }
     if let Some(verdict) = blocked_by(facts, &[Reason::VersionSkew, Reason::Outdated]) {

@@ -52,6 +52,7 @@ fn inputs(spec: &GuestClusterSpec, pool: &str) -> u64 {
         spec.node,
         spec.rollout_after,
         spec.security.kubelet_certificates,
+        spec.security.hardened,
         spec.control_plane.endpoint.host,
         workers.map_or(&spec.control_plane.machine, |pool| &pool.machine),
     ]);

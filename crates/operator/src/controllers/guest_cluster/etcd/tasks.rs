@@ -33,7 +33,14 @@ impl EtcdTasks {
         let result = (&mut self.running.as_mut()?.1).now_or_never()?;
         self.history.running = false;
         match self.running.take()?.0 {
-            EtcdOperation::Compact(revision) => self.history.compacted = Some((now, revision)),
+            EtcdOperation::Compact(revision) => {
+                let done = if matches!(result, Ok(Ok(()))) {
+                    revision
+                } else {
+                    0
+                };
+                self.history.compacted = Some((now, done));
+            }
             EtcdOperation::Defragment(machine) => {
                 if matches!(result, Ok(Ok(()))) {
                     self.history.failed.remove(&machine);

@@ -42,6 +42,7 @@ pub(super) async fn execute(
             }
             guest.sync_addons(run.scope.desired).await
         }
+        Action::StopKubeProxy(stops) => guest.stop_kube_proxy(*stops).await,
         Action::SetDrain { node, uid, since } => guest.set_drain(node, uid, *since).await,
         Action::KeepPods(node) => guest.keep_standalone_pods(node).await,
         Action::DeleteNode { node, uid } => guest.remove_node(node, uid).await,

@@ -6,6 +6,7 @@ use guestcluster_api::names;
 use guestcluster_api::spec::Cni;
 use guestcluster_pki::{CertificateAuthority, SecretData, ServiceAccountKeys};
 use guestcluster_planner::facts::probes::needs_requests;
+use guestcluster_planner::facts::steps::enforces_pod_security;
 use guestcluster_planner::model::action::CaKind;
 use guestcluster_planner::model::observed::Observed;
 use guestcluster_planner::model::security::SecurityState;
@@ -14,14 +15,15 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Api;
 use tracing::debug;
 
-use super::guest_api;
 use super::state::State;
+use super::{guest_api, pod_security};
 use crate::controllers::guest_cluster::drift::Reader;
 use crate::controllers::guest_cluster::state::ClusterState;
 use crate::controllers::guest_cluster::targets::api_client_key;
 
 /// Just below the shortest requeue delay of a settled cluster.
 const INTERVAL: Duration = Duration::from_secs(45);
+const POD_INTERVAL: Duration = Duration::from_secs(20);
 const REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) async fn observe(
@@ -49,9 +51,13 @@ pub(crate) async fn observe(
         reader
             .guests
             .states
-            .await_guest(scope.key, read_guest(reader, observed, state))
+            .await_guest(scope.key, async {
+                read_guest(reader, observed, state).await;
+                Box::pin(check_pods(reader, observed, state)).await;
+            })
             .await;
     } else {
+        (state.pods_checked, state.found.refused_pods) = (None, None);
         (state.guest_read, state.found.requests) = (None, None);
     }
     state.found.clone()
@@ -99,6 +105,20 @@ async fn read_guest(reader: Reader<'_>, observed: &Observed, state: &mut State) 
     } else {
         None
     };
+}
+
+async fn check_pods(reader: Reader<'_>, observed: &Observed, state: &mut State) {
+    let target = api_client_key(reader.scope, observed);
+    let Some(target) = target.filter(|_| enforces_pod_security(reader.scope.desired)) else {
+        (state.pods_checked, state.found.refused_pods) = (None, None);
+        return;
+    };
+    if is_due(&mut state.pods_checked, POD_INTERVAL) {
+        let refused =
+            pod_security::refused_pods(&reader.guests.api(&target), observed.vms.len()).await;
+        state.found.refused_pods =
+            Some(refused.map_err(|error| format!("{:.600}", error.explain())));
+    }
 }
 
 /// Reads a Secret when it changes. Its earlier keys are never passed off as current.

@@ -8,6 +8,7 @@ use guestcluster_runtime::clock::Instant;
 pub struct State {
     pub(super) found: SecurityState,
     pub(super) guest_read: Option<Instant>,
+    pub(super) pods_checked: Option<Instant>,
     pub(super) issuer_read: Option<Instant>,
     /// The resourceVersions of the CA and service account Secrets.
     pub(super) versions: [Option<String>; 2],

@@ -1,14 +1,11 @@
 //! Adds encryption at rest to a guest that is recreated from a backup without it, as when its class
 //! has been hardened since.
 
-use guestcluster_api::labels::secret_purpose;
-
 use super::Restore;
 use crate::facts::rotation;
+use crate::lifecycle::prerequisites::first_encryption_key;
 use crate::lifecycle::record;
-use crate::manifests;
 use crate::model::action::{Action, CaKind, CredentialsAction};
-use crate::model::keys::Keys;
 
 impl Restore<'_> {
     /// Returns whether the restore must wait for the key.
@@ -22,8 +19,6 @@ impl Restore<'_> {
         must_wait
     }
 
-    /// The key arrives as the last step of a rotation. That step rewrites the guest's Secrets, and
-    /// does so again whenever an older backup is restored.
     fn next_key_action(&self) -> Option<Action> {
         let (context, desired) = (self.context, self.context.desired);
         // Any other missing key has encrypted data, and must be restored.
@@ -40,13 +35,8 @@ impl Restore<'_> {
             return rotation::is_torn(context, keys)
                 .then_some(Action::Credentials(CredentialsAction::RotateKeys(keys)));
         }
-        // A rotation in progress has yet to take that step.
-        let serial = keys.serial.saturating_add(keys.other.is_none().into());
         let name = CaKind::EncryptionKey.secret(cluster);
-        let metadata = manifests::secret_metadata(desired, &name, secret_purpose::AUTHORITY);
-        (!context.observed.name_conflicts.contains_key(&name)).then(|| Action::MintAuthority {
-            ca: CaKind::EncryptionKey,
-            metadata: rotation::label(Keys { serial, ..keys }, metadata),
-        })
+        (!context.observed.name_conflicts.contains_key(&name))
+            .then(|| first_encryption_key(context))
     }
 }

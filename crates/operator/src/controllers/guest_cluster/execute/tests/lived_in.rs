@@ -178,7 +178,7 @@ async fn assert_all(guest: &Guest, actions: &[Action], expected: Option<&str>) {
         let mut found = None;
         // As in the operator, because a busy machine can miss the deadline of a TLS handshake.
         for _ in 0..3 {
-            found = attempt(guest, action.clone()).await;
+            found = Box::pin(attempt(guest, action.clone())).await;
             match (&found, expected) {
                 (Some(message), Some(name)) if message.contains(name) => return None,
                 (None, None) => return None,
