@@ -40,6 +40,10 @@ optional.ofNonZeroValue({{ replace "." ".?" . }}.orValue(dyn('')))
 {{- $_ := set $inputs "spec.security.kubeletCertificates" (printf `%s
   .or(%s.optMap(on, dyn('Verified'))).optMap(mode, name == 'cp' ? mode : dyn(''))`
   (get $inputs "spec.security.kubeletCertificates") (get $inputs "spec.security.hardened")) }}
+{{- $_ := set $inputs "spec.controlPlane.endpoint.type" "spec.?controlPlane.?endpoint.?type" }}
+{{- $_ := set $inputs "spec.security.serviceAccountIssuer" "name == 'cp' ? spec.?security.?serviceAccountIssuer : optional.none()" }}
+{{- $_ := set $inputs "encryptionAtRest" `name == 'cp' && (spec.?security.?hardened.orValue(false) ||
+  pool.?encryptionAtRest.orValue('controlPlane.encryptionAtRest=true' in variables.status.?defaults.orValue([])))` }}
 {{- $_ := set $inputs "spec.credentials.rotation" `spec.?credentials.?rotation.?step.orValue('') in
   (name == 'cp' ? ['Trust', 'Sign'] : ['Sign']) ? spec.credentials.rotation : null` }}
 # Warns of edits that destroy data. It refuses nothing.

@@ -56,7 +56,7 @@ impl Effect {
             Self::Policy => "applied in place: governs what the operator does from then on",
             Self::Rollout => "replaces the affected machines, and waits with them",
             Self::Request => "requests an operation that replaces machines; see the field",
-            Self::OneWay => "can change in one direction; see the field",
+            Self::OneWay => "can change in one direction",
             Self::Immutable => "refused",
         }
     }
@@ -309,6 +309,22 @@ pub fn hint(path: &str) -> &'static str {
     } else {
         ""
     }
+}
+
+/// Returns the change of a one-way field that a running guest takes, in Markdown.
+pub fn forward_change(path: &str) -> Option<&'static str> {
+    Some(match path {
+        KUBE_PROXY => "[off, and on again](../addons.md#turn-kube-proxy-off)",
+        ENCRYPTION => {
+            "[on](../guest-security.md#secure-a-running-guest), also through `security.hardened`"
+        }
+        ISSUER => "[a first one](../guest-security.md#secure-a-running-guest)",
+        ENDPOINT_TYPE => {
+            "[from `NodePort` or `ClusterIP` to `LoadBalancer`](../networking.md#move-to-a-load-balancer)"
+        }
+        ENDPOINT_CLASS => "only with the type",
+        _ => return None,
+    })
 }
 
 /// Immutable fields that a backup's data depends on.

@@ -107,6 +107,11 @@ pub fn all() -> Vec<Group> {
             .installs_operator()
             .prepare(crate::baking::minors::prepare)
             .timeout(60),
+        Group::new("jump", crate::steps::jump::scenarios)
+            .installs_operator()
+            .prepare(crate::steps::jump::prepare)
+            .timeout(40),
+        Group::new("securing", crate::steps::securing::scenarios).timeout(40),
         Group::new("first-day", crate::first_day::scenarios)
             .installs_operator()
             .prepare(crate::first_day::prepare)

@@ -46,5 +46,6 @@ pub mod services;
 pub mod settings;
 mod sites;
 pub mod smoke;
+mod steps;
 pub mod suite;
 pub mod wait;

@@ -16,7 +16,7 @@ mod scale;
 mod topology;
 mod turns;
 mod upgrade;
-mod workload;
+pub(crate) mod workload;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

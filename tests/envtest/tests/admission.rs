@@ -15,6 +15,7 @@ mod ip_families;
 mod kubectl;
 mod least_privilege;
 mod limits;
+mod one_way;
 mod orphaning;
 mod platforms;
 mod protection;

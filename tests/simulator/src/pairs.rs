@@ -364,13 +364,7 @@ fn check_data(world: &World, operations: &[Operation]) -> Result<(), String> {
     if let Some(error) = world.needless_removal() {
         return Err(error.to_owned());
     }
-    let encrypts = world
-        .in_force()
-        .is_some_and(|own| own.running.encrypts_at_rest());
-    ensure(
-        !(encrypts && world.has_plain_text()),
-        "a Secret is still in plain text",
-    )?;
+    ensure(!world.has_plain_text(), "a Secret is still in plain text")?;
     let may_rewind = is_restored && operations.contains(&Operation::RestoreVolumes);
     let data = world.read_volume(VOLUME);
     ensure(

@@ -37,12 +37,12 @@ guest:
       node: *node
   status:
     copy: >-
-      addressChange capacity conditions controlPlane credentials endpoint enforced historyUID initialised mtu nodeImages
+      addressChange capacity conditions controlPlane credentials endpoint enforced historyUID initialised keepsKubeProxy mtu nodeImages
       nodeImageTime observedGeneration originalUID rejectedWrites resumeBy templateAliases version workers workersSummary
     # A message can quote the add-on's Secret.
     addons: {copy: name phase revision}
     class: {copy: effectiveSince futureRolloutAfter imagesAfter name observedGeneration quota rejection revision, effectiveSpec: *spec}
-    revision: {copy: lost replacing since waiting}
+    revision: {copy: lost replacing since steps waiting}
     restore:
       copy: canRollBack discardedMachines firstMachine message phase replacedMachines restartedMachines version volumes
       request: *restore

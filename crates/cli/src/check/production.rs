@@ -183,7 +183,7 @@ fn data(spec: &GuestClusterSpec) -> Vec<(&'static str, Outcome)> {
                 [
                     "Secrets are encrypted in etcd",
                     "Secrets are plain text in etcd",
-                    "recreate the guest from a backup, with spec.controlPlane.encryptionAtRest: true",
+                    "set spec.controlPlane.encryptionAtRest: true, which replaces the control-plane machines twice",
                 ],
             ),
         ),

@@ -16,7 +16,7 @@ const MAX_SKEW: u64 = 3;
 const MAX_LISTED: usize = 5;
 
 /// Returns why the machine could not work beside those of the candidate.
-pub(crate) fn lag(context: &Context<'_>, machine: &MachineView<'_>) -> Option<(Reason, String)> {
+fn lag(context: &Context<'_>, machine: &MachineView<'_>) -> Option<(Reason, String)> {
     let (running, next) = (
         &context.desired.source.spec,
         &context.desired.candidate()?.source.spec,
@@ -74,6 +74,12 @@ fn too_old<'a>(context: &Context<'_>, machine: &MachineView<'a>) -> Option<&'a S
 pub(super) fn needs_rollout(context: &Context<'_>, pool: &str) -> bool {
     let mut machines = context.active_machines(pool).into_iter();
     machines.any(|machine| lag(context, machine).is_some())
+}
+
+/// Returns whether it waits for a machine that is about to be replaced.
+pub(crate) fn awaits_rollout(context: &Context<'_>) -> bool {
+    let mut machines = context.machines.values();
+    machines.any(|machine| context.is_outdated(machine) && lag(context, machine).is_some())
 }
 
 /// Returns what keeps the candidate from being promoted, apart from its window, images and backup.

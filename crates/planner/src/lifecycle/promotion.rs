@@ -10,7 +10,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
 use super::{PlanBuilder, defaults, history, record};
-use crate::facts::machines::MachineView;
 use crate::facts::preflight::candidate_error;
 use crate::facts::{Context, revision, steps};
 use crate::manifests;
@@ -238,11 +237,8 @@ pub(crate) fn status(
 /// Reports what holds the candidate, unless a rollout is seeing to that.
 pub(crate) fn report_hold(context: &Context<'_>, plan: &mut PlanBuilder) {
     let is_open = context.desired.calendar().wait(context.now).is_none();
-    let is_replaced =
-        |m: &MachineView<'_>| context.is_outdated(m) && steps::lag(context, m).is_some();
-    let is_news = |own: &Blocker| {
-        own.needs_intervention || (is_open && !context.machines.values().any(is_replaced))
-    };
+    let is_news =
+        |own: &Blocker| own.needs_intervention || (is_open && !steps::awaits_rollout(context));
     if let Some(blocker) = steps::hold(context).filter(is_news) {
         plan.block_once(blocker);
         plan.requeue_at(context.in_seconds(10), "next step");

@@ -324,14 +324,18 @@ fn waiting_upgrade_imports_no_image_that_is_not_shared() {
 fn skipped_minor_holds_no_repair(#[values((false, false), (true, false))] named: (bool, bool)) {
     let mut world = awaiting(weekly(), "v1.37.1", named);
     let old = templates(&world);
-    world.edit(|cluster| set_release(&mut cluster.spec, "v1.38.0", named));
+    world.edit(|cluster| set_release(&mut cluster.spec, "v1.39.0", named));
     skip_to(&mut world, OPENING);
     world.step(Step::Freeze(usize::MAX));
     until(&mut world, |world| world.has_node("prod-general-5"));
     assert_eq!(templates(&world), old);
     assert_has(
         &condition(&world.status(), "Stalled"),
-        "upgrade to v1.37 first",
+        if named.0 {
+            "upgrade to v1.37 first"
+        } else {
+            "upgrade to v1.38 first"
+        },
     );
     world.edit(|cluster| set_release(&mut cluster.spec, "v1.37.1", named));
     until(&mut world, |world| {

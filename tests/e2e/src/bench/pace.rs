@@ -2,6 +2,7 @@
 
 pub mod drains;
 mod limit;
+pub mod minors;
 mod timeline;
 
 use std::time::Duration;

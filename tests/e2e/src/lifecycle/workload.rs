@@ -94,13 +94,13 @@ async fn ready(deployments: &Api<Deployment>, name: &str) -> anyhow::Result<i32>
 }
 
 /// Polls a Deployment's ready replicas once a second.
-pub(super) struct Watcher {
+pub(crate) struct Watcher {
     stop: oneshot::Sender<()>,
     task: JoinHandle<i32>,
 }
 
 impl Watcher {
-    pub(super) async fn start(cluster: &Cluster<'_>, name: &'static str) -> anyhow::Result<Self> {
+    pub(crate) async fn start(cluster: &Cluster<'_>, name: &'static str) -> anyhow::Result<Self> {
         let deployments = Api::<Deployment>::namespaced(cluster.guest().await?, "default");
         let (stop, mut stopped) = oneshot::channel();
         let task = tokio::spawn(async move {
@@ -120,7 +120,7 @@ impl Watcher {
     }
 
     /// Stops polling, and fails if the ready replicas ever dropped to zero.
-    pub(super) async fn ensure_always_available(self) -> anyhow::Result<()> {
+    pub(crate) async fn ensure_always_available(self) -> anyhow::Result<()> {
         let _ = self.stop.send(());
         let minimum = self.task.await?;
         println!("  at least {minimum} Pods of the workload were ready");

@@ -81,7 +81,10 @@ pub async fn encryption_at_rest(env: &TestEnv) -> anyhow::Result<()> {
         .edit(&json!({ "controlPlane": { "encryptionAtRest": false } }))
         .await;
     let error = edit.err().context("encryption was turned off")?;
-    anyhow::ensure!(error.to_string().contains("immutable"), "{error}");
+    anyhow::ensure!(
+        error.to_string().contains("cannot be turned off"),
+        "{error}"
+    );
     ensure_secret_readable(&cluster).await
 }
 

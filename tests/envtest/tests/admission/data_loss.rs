@@ -35,7 +35,7 @@ fn running(name: &str) -> Value {
         json!({ "name": pool, "replicas": 1, "lastOrdinal": 1, "machines": [machine] })
     });
     let mut object = guest(name, &spec);
-    object["status"] = json!({ "observedGeneration": 1, "initialised": true, "endpoint": "192.0.2.1:6443", "controlPlane": cp, "workers": [a, b] });
+    object["status"] = json!({ "observedGeneration": 1, "initialised": true, "revision": {}, "endpoint": "192.0.2.1:6443", "controlPlane": cp, "workers": [a, b] });
     edited(object, "status: {controlPlane: {name: null}}")
 }
 

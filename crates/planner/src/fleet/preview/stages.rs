@@ -33,8 +33,7 @@ pub(super) fn of(
     // The running revision finishes first, as far as the next one needs that.
     let running = goal.at_step(&current.source.spec, stages.first());
     let context = Context::new(&running, &state.observed, &state.status, now);
-    let lags = |m| context.is_outdated(m) && steps::lag(&context, m).is_some();
-    if context.machines.values().any(lags) {
+    if steps::awaits_rollout(&context) {
         stages.insert(0, running);
     }
     Ok(stages)
@@ -71,6 +70,10 @@ impl Preview {
                 );
             }
             let context = Context::new(stage, &state.observed, &state.status, now);
+            // The other pools only wait for a later step.
+            if stage.candidate().is_some() && !steps::awaits_rollout(&context) {
+                self.blockers.clear();
+            }
             let hold = steps::hold(&context).filter(|own| own.needs_intervention);
             self.blockers.extend(hold.map(|own| own.message));
             if !self.blockers.is_empty() {

@@ -18,7 +18,6 @@ use crate::lifecycle::storage::outdated_disks;
 use crate::manifests;
 use crate::model::access::has_provider;
 use crate::model::revision::fits_record;
-use crate::model::window::can_close;
 
 /// The value of the `guestcluster.dev/record` annotation.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -59,10 +58,10 @@ pub(super) struct Inherited {
     /// While a restore's edit can be reverted.
     #[serde(skip_serializing_if = "Option::is_none")]
     spec_digest: Option<String>,
-    /// `status.revision.spec`, where `spec` can differ from it for long.
+    /// `status.revision.spec`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) revision: Option<String>,
-    /// `status.revision.storedIn`, in the same cases.
+    /// `status.revision.storedIn`.
     #[serde(skip_serializing_if = "Option::is_none")]
     revision_in: Option<String>,
     /// Until a recreated guest has a status: the fields whose edits waited in its backup.
@@ -108,13 +107,7 @@ impl Inherited {
             .iter()
             .filter(|pool| pool.drain_timeout_seconds > 0);
         let control_plane = status.control_plane.machines.iter();
-        let revision = status.revision.as_deref().filter(|own| {
-            has_edit
-                || !(own.waiting.is_empty() && own.withdrawn.is_empty())
-                || own.changes_sign_in
-                || can_close(&desired.source.spec.maintenance)
-                || desired.is_being_removed()
-        });
+        let revision = status.revision.as_deref();
         let mut all = Self {
             serial: self.serial,
             unencrypted: self.unencrypted && !context.initialised,

@@ -38,7 +38,8 @@ fn the_control_plane_takes_each_minor(
     assert_eq!(
         created(&preview),
         (3 * route.len(), 2 * worker_rollouts),
-        "{preview:#?}"
+        "{:?}",
+        preview.blockers
     );
     assert_has(&preview.notes.join("\n"), &route.join(", then "));
 

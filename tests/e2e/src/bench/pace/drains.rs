@@ -62,7 +62,7 @@ pub async fn run(env: &TestEnv, results: &mut Results) -> Result<()> {
     Ok(())
 }
 
-fn add_slow_pods(cluster: &Cluster<'_>, fakes: &FakeGuests) -> Result<()> {
+pub(super) fn add_slow_pods(cluster: &Cluster<'_>, fakes: &FakeGuests) -> Result<()> {
     let mut world = fakes.world();
     let guest = world
         .guests

@@ -24,6 +24,8 @@ pub(crate) enum Group {
     Life,
     /// Changes of a fake guest with this many workers, against their limits.
     Pace(usize),
+    /// Three minors in one edit, against three edits.
+    PaceMinors,
     /// Memory and CPU with 1,000 copies of a fake guest of 3 + 3.
     FleetCopies,
     /// Reaction time for one guest while others hang, against a quiet fleet.
@@ -46,7 +48,7 @@ pub(crate) enum Group {
 }
 
 impl Group {
-    const ALL: [Self; 24] = [
+    const ALL: [Self; 25] = [
         Self::Autoscaling,
         Self::Baking,
         Self::BackupSave,
@@ -58,6 +60,7 @@ impl Group {
         Self::Pace(3),
         Self::Pace(drains::WORKERS),
         Self::Pace(100),
+        Self::PaceMinors,
         Self::FleetCopies,
         Self::FleetHanging,
         Self::LoadBalancer,
@@ -83,6 +86,7 @@ impl Group {
             Self::HostLoss => "host-loss".to_owned(),
             Self::Life => "life".to_owned(),
             Self::Pace(workers) => format!("pace/{workers}"),
+            Self::PaceMinors => "pace/minors".to_owned(),
             Self::FleetCopies => "fleet/copies".to_owned(),
             Self::FleetHanging => "fleet/hanging".to_owned(),
             Self::BridgeReplay(order) => format!("bridge/fleet/{}", order.name()),
@@ -124,7 +128,7 @@ impl Group {
             | Self::WatchMemory => 4,
             Self::Growth | Self::Upgrade | Self::Life | Self::BridgeUpgrade(_) => 5,
             Self::BackupSave => 0,
-            Self::Pace(_) => 8,
+            Self::Pace(_) | Self::PaceMinors => 8,
             Self::BridgeFleet(_) | Self::BridgeReplay(_) => 30,
         }
     }
@@ -133,6 +137,7 @@ impl Group {
         matches!(
             self,
             Self::Pace(_)
+                | Self::PaceMinors
                 | Self::FleetCopies
                 | Self::FleetHanging
                 | Self::BridgeFleet(_)
@@ -160,6 +165,7 @@ impl Group {
             | Self::Vip
             | Self::LoadBalancer => 3,
             Self::Pace(_)
+            | Self::PaceMinors
             | Self::FleetCopies
             | Self::FleetHanging
             | Self::BridgeReplay(_)

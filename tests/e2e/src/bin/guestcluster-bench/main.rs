@@ -208,6 +208,7 @@ async fn measure(arguments: &Arguments, group: Group) -> anyhow::Result<()> {
             Box::pin(pace::drains::run(&env, &mut results)).await?;
         }
         Group::Pace(workers) => Box::pin(pace::run(&env, &mut results, workers)).await?,
+        Group::PaceMinors => Box::pin(pace::minors::run(&env, &mut results)).await?,
         Group::FleetCopies => {
             let mut operators = vec![("copies", &*arguments.operator)];
             operators.extend(arguments.baseline.as_deref().map(|path| ("baseline", path)));

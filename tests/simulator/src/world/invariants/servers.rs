@@ -149,8 +149,11 @@ impl World {
         }
     }
 
-    /// Whether a new backup would have a Secret in plain text, in a guest that has had two kinds of API servers.
-    pub const fn has_plain_text(&self) -> bool {
+    /// Whether a new backup would have a Secret in plain text, although the guest encrypts.
+    pub fn has_plain_text(&self) -> bool {
         self.guest.traces.has_plain_text
+            && self
+                .in_force()
+                .is_some_and(|own| own.running.encrypts_at_rest())
     }
 }

@@ -34,10 +34,9 @@ pub(crate) async fn recreate_with_immutable_changes(env: &TestEnv) -> Result<()>
     )
     .await?;
     restore::write_marker(cluster, SECRET).await?;
-    let mut patch = json!({});
+    let security = json!({ "hardened": true, "serviceAccountIssuer": ISSUER });
+    let mut patch = json!({ "spec": { "security": security } });
     for edit in [
-        json!({ "security": { "hardened": true } }),
-        json!({ "security": { "serviceAccountIssuer": ISSUER } }),
         json!({ "network": { "machine": { "binding": "Masquerade" } } }),
         json!({ "controlPlane": { "endpoint": { "port": 443 } } }),
         json!({ "topology": "Converged" }),
