@@ -161,7 +161,7 @@ fn pool(name: &str) -> Value {
         },
         "taints": [{ "key": "example.com/t", "value": "x", "effect": "NoSchedule" }],
         "placement": placement(),
-        "rollout": { "maxSurge": 2, "maxUnavailable": 1 },
+        "rollout": { "maxSurge": 2, "maxUnavailable": 1, "paused": true },
         "drainTimeoutSeconds": 300,
     })
 }

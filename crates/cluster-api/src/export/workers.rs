@@ -43,7 +43,11 @@ pub(super) fn deployment(
         "infrastructureRef": version.reference(machine::KIND, template),
     });
     control_plane::set_drain_timeout(pool, version, &mut machine);
-    let strategy = json!({ "type": "RollingUpdate", "rollingUpdate": rollout });
+    let pace = Rollout {
+        paused: false,
+        ..rollout.clone()
+    };
+    let strategy = json!({ "type": "RollingUpdate", "rollingUpdate": pace });
     let mut spec = json!({
         "clusterName": desired.identity.name,
         "replicas": pool.replicas,
@@ -53,6 +57,9 @@ pub(super) fn deployment(
     match version {
         ApiVersion::V1Beta1 => spec["strategy"] = strategy,
         ApiVersion::V1Beta2 => spec["rollout"] = json!({ "strategy": strategy }),
+    }
+    if rollout.paused {
+        spec["paused"] = json!(true);
     }
     version.set_rollout_after(&mut spec, desired.rollout_after);
     let deployment = json!({

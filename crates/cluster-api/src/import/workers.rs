@@ -80,8 +80,11 @@ fn node_labels(config: &Value, machine: &Value) -> BTreeMap<String, String> {
 
 fn rollout(deployment: &Value) -> Rollout {
     let spec = &deployment["spec"];
-    parsed(
-        spec.get("rollout").unwrap_or(spec),
-        "/strategy/rollingUpdate",
-    )
+    Rollout {
+        paused: spec["paused"] == true,
+        ..parsed(
+            spec.get("rollout").unwrap_or(spec),
+            "/strategy/rollingUpdate",
+        )
+    }
 }
