@@ -147,14 +147,14 @@ fn pod_config() -> Option<Config> {
     Some(config)
 }
 
-/// Builds a client that fails fast, with short timeouts and no retries.
+/// Builds a client that fails fast, with short timeouts. It repeats only throttled requests.
 pub fn interactive_client(mut config: Config) -> Result<Client, kube::Error> {
     config.connect_timeout = Some(CONNECT_TIMEOUT);
     config.read_timeout = Some(READ_TIMEOUT);
     // The time that a connection idled during a prompt must not count.
     config.reset_reader_on_write = true;
     config.default_retry = false;
-    credentials::client(config)
+    credentials::client(config).map(guestcluster_runtime::client::throttling::retrying)
 }
 
 /// An `apiVersion` and a kind.

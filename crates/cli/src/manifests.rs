@@ -4,12 +4,13 @@ mod schema;
 mod validation;
 
 use std::collections::BTreeSet;
-use std::io::Read as _;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_runtime::store::NamespacedName;
+use guestcluster_yaml::MAX_BYTES;
 use serde_json::Value;
 
 use crate::guests::object_name;
@@ -112,12 +113,18 @@ fn objects(file: &Path) -> Result<Vec<Value>> {
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark, as PowerShell writes it.
 fn read(file: &Path) -> Result<String> {
-    let mut bytes = Vec::new();
-    if file == Path::new("-") {
-        std::io::stdin().read_to_end(&mut bytes)?;
+    let input: Box<dyn Read> = if file == Path::new("-") {
+        Box::new(std::io::stdin())
     } else {
-        bytes = std::fs::read(file)?;
-    }
+        Box::new(std::fs::File::open(file)?)
+    };
+    let mut bytes = Vec::new();
+    input.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes)?;
+    ensure!(
+        bytes.len() <= MAX_BYTES,
+        "larger than {} MiB, so not a manifest",
+        MAX_BYTES >> 20
+    );
     let (text, _, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
     ensure!(
         !is_malformed && !text.contains('\0'),
@@ -134,9 +141,7 @@ fn documents(text: &str) -> Result<Vec<Value>> {
     {
         return Ok(documents);
     }
-    // kubectl reads YAML 1.1, where 010 is 8.
-    let options = serde_saphyr::options! { legacy_octal_numbers: true };
-    serde_saphyr::from_str_multiple_with_options(text, options)
+    serde_saphyr::from_str_multiple_with_options(text, guestcluster_yaml::options())
         .map_err(|error| crate::yaml::invalid(&error))
 }
 

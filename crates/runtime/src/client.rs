@@ -5,6 +5,7 @@
 
 mod patches;
 pub mod proxy;
+pub mod throttling;
 mod tls;
 mod transport;
 

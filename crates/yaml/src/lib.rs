@@ -1,10 +1,45 @@
-//! Writes YAML from which Kubernetes and cloud-init read every string unchanged.
+//! Reads YAML as Kubernetes and cloud-init do, and writes YAML from which they read every string
+//! unchanged.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
 use serde::Serialize;
 use serde_json::Value;
+use serde_saphyr::budget::EnforcingPolicy;
+use serde_saphyr::{DuplicateKeyPolicy, Options};
+
+/// Limit on the keys and values of one document, with its aliases expanded.
+pub const MAX_NODES: usize = 1_000_000;
+/// Limit on the nesting of a document. CRD schemas nest deeply.
+pub const MAX_DEPTH: usize = 100;
+/// Limit on the size of a file, and on the text of one document with its aliases expanded.
+pub const MAX_BYTES: usize = 64 << 20;
+
+/// Returns the parser's options for all text that people write.
+///
+/// Only the size of a document is limited, not the number of documents, comments or aliases.
+pub fn options() -> Options {
+    serde_saphyr::options! {
+        // In YAML 1.1, 0644 is octal.
+        legacy_octal_numbers: true,
+        duplicate_keys: DuplicateKeyPolicy::LastWins,
+        // The text may hold credentials.
+        with_snippet: false,
+        emit_comments: false,
+        budget_scope: EnforcingPolicy::PerDocument,
+        budget: serde_saphyr::budget! {
+            max_nodes: MAX_NODES,
+            max_depth: MAX_DEPTH,
+            max_total_scalar_bytes: MAX_BYTES,
+            max_events: usize::MAX,
+            max_aliases: usize::MAX,
+            max_anchors: usize::MAX,
+            max_merge_keys: usize::MAX,
+            enforce_alias_anchor_ratio: false,
+        },
+    }
+}
 
 /// Makes JSON safe for a YAML parser. The result is still JSON, with the same value.
 ///

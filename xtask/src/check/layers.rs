@@ -53,6 +53,7 @@ const LAYERS: &[Layer] = &[
             "external-apis",
             "pki",
             "placement",
+            "yaml",
         ],
     ),
     pure(

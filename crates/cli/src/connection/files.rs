@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, anyhow};
 use kube::config::Kubeconfig;
 use serde_json::{Map, Value};
-use serde_saphyr::DuplicateKeyPolicy;
 
 use crate::yaml;
 
@@ -29,7 +28,7 @@ fn add(mut all: Kubeconfig, file: &Path, bytes: &[u8]) -> Result<Kubeconfig> {
     let directory = file.parent().context("not a file")?;
     // Also decodes UTF-16, which PowerShell writes.
     let (text, ..) = encoding_rs::UTF_8.decode(bytes);
-    let options = serde_saphyr::options! { duplicate_keys: DuplicateKeyPolicy::LastWins };
+    let options = guestcluster_yaml::options();
     let documents: Vec<Map<String, Value>> =
         serde_saphyr::from_multiple_with_options(&text, options.clone())
             .map_err(|error| yaml::invalid(&error))?;

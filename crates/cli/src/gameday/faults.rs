@@ -46,8 +46,7 @@ pub(super) fn read(file: &str) -> Result<&'static [Fault]> {
 }
 
 pub(super) fn parse(text: &str) -> Result<&'static [Fault]> {
-    let mut faults: Vec<Fault> =
-        serde_saphyr::from_str(text).map_err(|error| crate::yaml::invalid(&error))?;
+    let mut faults: Vec<Fault> = crate::yaml::parse(text)?;
     let has_valid_length = (1..=MAX_FAULTS).contains(&faults.len());
     ensure!(has_valid_length, "list 1 to {MAX_FAULTS} faults");
     let (pattern, mut names) = (Regex::new("^[a-z0-9-]{1,40}$")?, BTreeSet::new());

@@ -22,8 +22,7 @@ pub fn entries<'a>(parent: &'a Value, kind: &str) -> impl Iterator<Item = &'a Va
 impl Text {
     pub fn parse(source: String) -> Result<Self> {
         let text = source.trim_start_matches('\u{feff}');
-        let value = serde_json::from_str::<Value>(text)
-            .or_else(|_| serde_saphyr::from_str(text).map_err(|error| yaml::invalid(&error)))?;
+        let value = serde_json::from_str::<Value>(text).or_else(|_| yaml::parse(text))?;
         let is_config = value["kind"] == "Config"
             || value.get("clusters").is_some()
             || value.get("contexts").is_some()

@@ -63,12 +63,7 @@ async fn errors_name_the_place_and_quote_nothing() {
             "\n  a: hunter2\n    b: c",
             "input: invalid YAML or JSON at line 5",
         ),
-        (
-            export,
-            SECRET,
-            "\n  hunter2: a\n  hunter2: b",
-            "duplicate key",
-        ),
+        (export, SECRET, "\n  hunter2: *hunter2", "unknown alias"),
     ] {
         fs::write(dir.path().join("input"), format!("{head}{tail}\n")).unwrap();
         let output = sh(dir.path(), Path::new("none"), &format!("plugin {command}")).await;

@@ -6,7 +6,6 @@ use std::io::Read as _;
 
 use flate2::read::GzDecoder;
 use serde_json::{Value, json};
-use serde_saphyr::DuplicateKeyPolicy;
 
 /// RFC 1952, section 2.3.1.
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
@@ -192,10 +191,8 @@ fn edit_cloud_config(
     Ok(format!("{}\n{body}", head.join("\n")).into_bytes())
 }
 
-/// Parses cloud-config. As in cloud-init, the last of duplicate keys wins.
 fn parse(text: &str) -> Result<serde_json::Map<String, Value>, Error> {
-    let options = serde_saphyr::options! { duplicate_keys: DuplicateKeyPolicy::LastWins };
-    match serde_saphyr::from_str_with_options(text, options) {
+    match serde_saphyr::from_str_with_options(text, guestcluster_yaml::options()) {
         Ok(Value::Object(config)) => Ok(config),
         Ok(_) => Err(Error::NoCloudConfig("found a list or scalar".to_owned())),
         // The parser's message quotes lines, which may hold a CA key or a join token.

@@ -7,7 +7,7 @@ use flate2::read::MultiGzDecoder;
 use guestcluster_api::labels;
 use k8s_openapi::ByteString;
 use serde_json::{Value, json};
-use serde_saphyr::{DuplicateKeyPolicy, UserMessageFormatter};
+use serde_saphyr::UserMessageFormatter;
 
 use super::inventory::ObjectId;
 use crate::model::addons::{Addon, Source, Variables};
@@ -18,9 +18,7 @@ pub(crate) const MAX_OBJECTS: usize = 1000;
 const MAX_BYTES: usize = 8 << 20;
 /// Bounds the memory of one parsed document, with aliases expanded.
 const MAX_NODES: usize = 100_000;
-/// CRD schemas nest deeply.
-const MAX_DEPTH: usize = 100;
-/// The parser recurses, and can overflow a default stack before that depth.
+/// The parser recurses, and can overflow a default stack before its limit on depth.
 const STACK_BYTES: usize = 32 << 20;
 const VARIABLE_PREFIX: &str = "${GUESTCLUSTER_";
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
@@ -105,21 +103,13 @@ impl Parser<'_> {
         let text = substitute(&decode(content)?, self.variables)?;
         self.text_bytes += text.len();
         check_size(self.text_bytes)?;
-        // As in kubectl, 0644 is octal and a repeated key is allowed.
-        let options = serde_saphyr::options! {
-            legacy_octal_numbers: true,
-            duplicate_keys: DuplicateKeyPolicy::LastWins,
-            with_snippet: false,
-            emit_comments: false,
-            budget: serde_saphyr::budget! {
-                max_nodes: MAX_NODES,
-                max_depth: MAX_DEPTH,
-                max_documents: usize::MAX,
-                max_total_scalar_bytes: MAX_BYTES,
-                max_recorded_anchor_bytes: MAX_BYTES,
-                max_recorded_anchor_events: MAX_NODES,
-            },
-        };
+        let mut options = guestcluster_yaml::options();
+        // All tenants share the operator's memory.
+        if let Some(budget) = &mut options.budget {
+            (budget.max_nodes, budget.max_recorded_anchor_events) = (MAX_NODES, MAX_NODES);
+            budget.max_total_scalar_bytes = MAX_BYTES;
+            budget.max_recorded_anchor_bytes = MAX_BYTES;
+        }
         let mut number = 0;
         for part in split_json(&text).unwrap_or_else(|| vec![&text]) {
             for document in serde_saphyr::read_with_options(&mut part.as_bytes(), options.clone()) {
