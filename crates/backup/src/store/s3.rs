@@ -14,14 +14,13 @@ use reqwest::blocking::{Client, Response};
 use rusty_s3::actions::{CreateMultipartUpload, ListObjectsV2};
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 
-use super::s3_failure::Failure;
+use super::s3_failure::{Failure, SIGNATURE_LIFETIME};
 use super::{Backend, StoredFile, Upload, with_slash};
 use crate::failed;
 use crate::transport::{Body, root_cause, s3_client};
 
 /// S3 needs 5 MiB or more, and allows 10,000 parts.
 const PART_BYTES: usize = 8 << 20;
-const SIGNATURE_LIFETIME: Duration = Duration::from_mins(15);
 const RETRY_SECONDS: [u64; 3] = [1, 2, 4];
 const CONTENT_MD5: &str = "content-md5";
 
@@ -115,13 +114,23 @@ impl S3 {
         Ok(Body(self.send_with(action, &HeaderMap::new(), body)?))
     }
 
-    /// Sends a request, retrying network and server errors.
-    fn send_with<'a, A: S3Action<'a>>(
+    fn send_with<'a>(
+        &self,
+        action: &impl S3Action<'a>,
+        headers: &HeaderMap,
+        body: &Bytes,
+    ) -> Result<Response, Failure> {
+        self.exchange(action, headers, body, Ok)
+    }
+
+    /// Sends a request and reads its successful response, retrying network and server errors.
+    fn exchange<'a, A: S3Action<'a>, T>(
         &self,
         action: &A,
         headers: &HeaderMap,
         body: &Bytes,
-    ) -> Result<Response, Failure> {
+        read: impl Fn(Response) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
         let method = A::METHOD.to_str().parse::<Method>();
         let method = method.map_err(|error| Failure::of_transport(&error))?;
         let mut delays = RETRY_SECONDS.into_iter();
@@ -133,13 +142,17 @@ impl S3 {
             if matches!(method, Method::POST | Method::PUT) {
                 request = request.body(body.clone());
             }
-            let mut failure = match request.send() {
-                Ok(response) if response.status().is_success() => return Ok(response),
+            let result = match request.send() {
+                Ok(response) if response.status().is_success() => read(response),
                 Ok(response) => {
-                    let status = response.status();
-                    Failure::of_response(status, &Body(response).text().unwrap_or_default())
+                    let (status, headers) = (response.status(), response.headers().clone());
+                    let text = Body(response).text().unwrap_or_default();
+                    Err(Failure::of_response(status, &headers, &text))
                 }
-                Err(error) => Failure::of_transport(&root_cause(&error)),
+                Err(error) => Err(Failure::of_transport(&root_cause(&error))),
+            };
+            let Err(mut failure) = result else {
+                return result;
             };
             let Some(seconds) = delays.next().filter(|_| failure.is_transient) else {
                 url.set_query(None);
@@ -155,7 +168,19 @@ impl S3 {
     }
 
     fn text<'a>(&self, action: &impl S3Action<'a>, body: &Bytes) -> io::Result<String> {
-        self.send(action, body)?.text()
+        Ok(self.exchange(action, &HeaderMap::new(), body, |response| {
+            let text = Body(response).text();
+            let text = text.map_err(|error| Failure::of_transport(&error))?;
+            // S3 sends the status before it assembles the parts, so a failure can come with 200.
+            if text.contains("<Error>") {
+                return Err(Failure::of_response(
+                    StatusCode::OK,
+                    &HeaderMap::new(),
+                    &text,
+                ));
+            }
+            Ok(text)
+        })?)
     }
 }
 
@@ -308,12 +333,7 @@ impl Upload for Multipart<'_> {
             .body()
             .map_err(failed("list the parts of the S3 upload"))?;
         let response = self.s3.text(&action, &body.into())?;
-        // S3 sends the status before it assembles the parts, so a failure can come with 200.
-        if !response.contains("<CompleteMultipartUploadResult") {
-            let failure = Failure::of_response(StatusCode::OK, &response);
-            return Err(failed("complete the S3 upload")(failure.message));
-        }
-        Ok(())
+        with_amazon_root(&response, "CompleteMultipartUpload").map(drop)
     }
 
     fn abort(&mut self) -> io::Result<()> {

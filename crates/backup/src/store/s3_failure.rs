@@ -2,9 +2,14 @@
 
 use std::fmt::Display;
 use std::io;
+use std::time::Duration;
 
-use http::StatusCode;
+use guestcluster_runtime::clock::now;
+use http::{HeaderMap, StatusCode};
+use k8s_openapi::jiff::fmt::rfc2822::DateTimeParser;
 
+/// S3 also refuses a signature from this far in the future.
+pub(super) const SIGNATURE_LIFETIME: Duration = Duration::from_mins(15);
 const PROXY_HINT: &str = ": add USER:PASSWORD@ to the URL in the S3 Secret's key proxy";
 
 pub(super) struct Failure {
@@ -18,7 +23,7 @@ pub(super) struct Failure {
 
 impl Failure {
     /// Quotes only the error code: the rest of the response may repeat the credentials.
-    pub fn of_response(status: StatusCode, response: &str) -> Self {
+    pub fn of_response(status: StatusCode, headers: &HeaderMap, response: &str) -> Self {
         let after_tag = response.split_once("<Code>").unwrap_or_default().1;
         let code: String = after_tag
             .chars()
@@ -38,6 +43,9 @@ impl Failure {
             (_, "InvalidAccessKeyId") => {
                 ": check the credentials; temporary ones need a current sessionToken"
             }
+            (403, _) if clocks_differ(headers) => {
+                ": the clocks of this host and of the S3 server differ by 15 minutes or more"
+            }
             (401 | 403, _) => ": check the credentials, the region and the bucket's policy",
             (301 | 307, _) => ": check the endpoint and the region",
             (407, _) => PROXY_HINT,
@@ -45,8 +53,9 @@ impl Failure {
         };
         Self {
             message: format!("{}{hint}", format!("{status} {code}").trim_end()),
+            is_transient: matches!(status.as_u16(), 200 | 408 | 429 | 500..)
+                || code == "RequestTimeout",
             code,
-            is_transient: status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS,
         }
     }
 
@@ -68,6 +77,13 @@ impl Failure {
             is_transient: !cause.contains("invalid peer certificate"),
         }
     }
+}
+
+/// The error code is the same as for wrong credentials.
+fn clocks_differ(headers: &HeaderMap) -> bool {
+    let date = headers.get(http::header::DATE);
+    let date = date.and_then(|date| DateTimeParser::new().parse_timestamp(date).ok());
+    date.is_some_and(|date| now().duration_since(date).unsigned_abs() >= SIGNATURE_LIFETIME)
 }
 
 impl From<Failure> for io::Error {

@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpListener};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use guestcluster_backup::Store;
 use guestcluster_backup::task::open_store;
@@ -11,6 +12,7 @@ use serde_json::json;
 use super::assert_fails;
 
 const FILE: &str = "n/g/1.tar.gz.age";
+const DATE: &str = "Mon, 01 Jan 2024 00:00:00 GMT";
 const AMAZON: &str = r#" xmlns="http://s3.amazonaws.com/doc/2006-03-01/""#;
 const GOOGLE: &str = " xmlns='http://doc.s3.amazonaws.com/2006-03-01'";
 
@@ -29,7 +31,8 @@ fn store(reply: impl Fn(&str) -> (u16, String) + Send + 'static) -> Store {
             let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
             stream.read_exact(&mut body).unwrap();
             let (status, body) = reply(&head);
-            let response = format!("HTTP/1.0 {status} X\r\nETag: \"e\"\r\n\r\n{body}");
+            let response =
+                format!("HTTP/1.0 {status} X\r\nETag: \"e\"\r\nDate: {DATE}\r\n\r\n{body}");
             stream.get_mut().write_all(response.as_bytes()).unwrap();
         }
     });
@@ -104,4 +107,28 @@ fn only_a_missing_key_counts_as_deleted() {
 fn expired_token_is_explained() {
     let store = store(|_| error(400, "ExpiredToken"));
     assert_fails(store.list(""), "sessionToken");
+}
+
+#[test]
+fn replies_that_aws_asks_to_retry_are_retried() {
+    for (method, status, code) in [
+        ("POST", 200, "InternalError"),
+        ("PUT", 400, "RequestTimeout"),
+    ] {
+        let has_failed = AtomicBool::new(false);
+        let store = store(move |head| {
+            let is_hit = head.starts_with(method) && head.contains("uploadId=");
+            if is_hit && !has_failed.swap(true, Ordering::Relaxed) {
+                return error(status, code);
+            }
+            upload(head, AMAZON)
+        });
+        store.put(FILE, |file| Ok(file.write_all(b"abc")?)).unwrap();
+    }
+}
+
+#[test]
+fn wrong_clock_is_explained() {
+    let store = store(|_| error(403, "AccessDenied"));
+    assert_fails(store.list(""), "clocks");
 }
