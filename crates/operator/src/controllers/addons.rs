@@ -30,7 +30,10 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(60);
 const RETRY_STEP: Duration = Duration::from_secs(1);
 /// Each sync holds all manifests of its guest in memory.
 const CONCURRENCY: NonZeroUsize = NonZeroUsize::MIN.saturating_add(3);
-const SYNC_TIMEOUT: Duration = Duration::from_secs(300);
+/// A sync that takes longer goes on without its slot.
+const YIELD_AFTER: Duration = Duration::from_secs(45);
+/// Allows each of the most objects three requests of a second.
+const SYNC_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// What the controller borrows from the operator.
 pub(crate) struct Context<'a> {
@@ -80,7 +83,7 @@ async fn reconcile(
         let client = patient::yielding(patient::client(client, None), queue, key);
         sync::sync(ObjectClient::new(client, &may_write), &addons, &request).await
     };
-    let result = Box::pin(result).await;
+    let result = patient::yield_after(YIELD_AFTER, &syncs.queue, &key, Box::pin(result)).await;
     let delay = syncs.if_current(&key, &request, |guest| {
         if guest.record(&result) {
             clusters.add(key.clone());

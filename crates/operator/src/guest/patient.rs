@@ -33,15 +33,22 @@ pub(crate) fn client(inner: Client, deadline: Option<Instant>) -> Client {
 pub(crate) fn yielding(inner: Client, queue: Queue<NamespacedName>, key: NamespacedName) -> Client {
     let service = tower::service_fn(move |request| {
         let (inner, queue, key) = (inner.clone(), queue.clone(), key.clone());
-        async move {
-            let mut response = Box::pin(inner.send(request));
-            match timeout(YIELD_AFTER, &mut response).await {
-                Ok(response) => response,
-                Err(_elapsed) => queue.release_slot_if_slow(&key, response).await,
-            }
-        }
+        async move { yield_after(YIELD_AFTER, &queue, &key, Box::pin(inner.send(request))).await }
     });
     Client::new(service, "default")
+}
+
+/// Awaits `work`, and frees the slot of `key` in its queue once that takes longer than `limit`.
+pub(crate) async fn yield_after<T>(
+    limit: Duration,
+    queue: &Queue<NamespacedName>,
+    key: &NamespacedName,
+    mut work: impl Future<Output = T> + Unpin,
+) -> T {
+    match timeout(limit, &mut work).await {
+        Ok(result) => result,
+        Err(_elapsed) => queue.release_slot_if_slow(key, work).await,
+    }
 }
 
 async fn send(

@@ -1,13 +1,14 @@
 //! Reads and writes objects of any kind in a guest, during one sync.
 
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use guestcluster_api::labels::managers::GUEST_MANIFESTS;
 use guestcluster_planner::features::addons::guest_objects::GuestObjects;
 use guestcluster_planner::features::addons::inventory::{Entry, Inventory, ObjectId};
 use guestcluster_runtime::apply::Writer;
-use guestcluster_runtime::clock::{Instant, monotonic};
+use guestcluster_runtime::clock::monotonic;
 use guestcluster_runtime::error::Error as CallError;
 use http::Method;
 use k8s_openapi::ByteString;
@@ -18,18 +19,22 @@ use serde_json::{Value, json};
 use super::response;
 use crate::error::Error;
 use crate::guest::patient::CALL_TIMEOUT;
+use crate::mutex::lock;
 
 /// In the guest, so that it has the objects of a restored guest. A Secret, because it
 /// has digests of Secrets.
 const INVENTORY: &str = "/api/v1/namespaces/kube-system/secrets/guestcluster-addons";
-/// Limits each phase of a sync, since a hanging webhook costs one timeout for each object.
+/// Limits the delays in each phase of a sync, since a hanging webhook costs one timeout for each
+/// object.
 const PHASE_TIMEOUT: Duration = Duration::from_secs(45);
+/// Only a request's time beyond this is a delay, so that a sync of any size finishes.
+const NORMAL_CALL: Duration = Duration::from_secs(1);
 const METADATA_LIST: &str = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
 
 pub(super) struct ObjectClient<'a> {
     client: Client,
     may_write: &'a (dyn Fn() -> bool + Sync),
-    deadline: Instant,
+    delays: Mutex<Duration>,
     /// The plural name and whether it is namespaced, by API path and kind.
     resources: BTreeMap<(String, String), Option<(String, bool)>>,
 }
@@ -39,7 +44,7 @@ impl<'a> ObjectClient<'a> {
         Self {
             client,
             may_write,
-            deadline: monotonic() + PHASE_TIMEOUT,
+            delays: Mutex::default(),
             resources: BTreeMap::new(),
         }
     }
@@ -61,7 +66,7 @@ impl GuestObjects for ObjectClient<'_> {
     }
 
     fn start_phase(&mut self) {
-        self.deadline = monotonic() + PHASE_TIMEOUT;
+        self.delays = Mutex::default();
     }
 
     async fn locate(
@@ -186,7 +191,7 @@ impl ObjectClient<'_> {
         accept: &str,
     ) -> Result<String, Error> {
         let call = format!("{method} {path}");
-        if monotonic() > self.deadline {
+        if *lock(&self.delays) >= PHASE_TIMEOUT {
             return Err(Error::Guest(CallError::Timeout {
                 call,
                 limit: PHASE_TIMEOUT,
@@ -211,11 +216,11 @@ impl ObjectClient<'_> {
         let request = request
             .body(body.into())
             .map_err(|error| Error::Malformed(error.to_string()))?;
-        let response = Box::pin(self.client.request_text(request));
-        Writer::new(GUEST_MANIFESTS, CALL_TIMEOUT)
-            .with_timeout(call, response)
-            .await
-            .map_err(Error::Guest)
+        let (start, response) = (monotonic(), Box::pin(self.client.request_text(request)));
+        let writer = Writer::new(GUEST_MANIFESTS, CALL_TIMEOUT);
+        let result = writer.with_timeout(call, response).await;
+        *lock(&self.delays) += (monotonic() - start).saturating_sub(NORMAL_CALL);
+        result.map_err(Error::Guest)
     }
 }
 

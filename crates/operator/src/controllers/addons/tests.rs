@@ -2,6 +2,7 @@
 
 mod api_services;
 mod owners;
+mod slow_guest;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
