@@ -1,7 +1,8 @@
 //! Cleans messages and logs, which can quote what the list of fields leaves out.
 
-use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
+use aho_corasick::AhoCorasick;
 use anyhow::Result;
 use guestcluster_api::quoted::{OMITTED, omit};
 use guestcluster_bootstrap::console::{PREFIX, mark_line, unmark_line};
@@ -33,8 +34,7 @@ const FOREIGN_QUOTATION: &str = concat!(
 const CREDENTIAL: &str = r"(://)\S+@|(://[^\s?]+\?)\S+|\b[a-z0-9]{6}\.[a-z0-9]{16}\b";
 
 pub struct Redactor {
-    /// The longest comes first.
-    secrets: Vec<String>,
+    secrets: AhoCorasick,
     listed_line: Regex,
     kubeadm_line: Regex,
     quotation: Regex,
@@ -57,11 +57,12 @@ impl Redactor {
         ]
         .map(|path| guest.pointer(path));
         let shown = serde_json::to_string(&shown)?;
-        secrets.retain(|text| text.len() >= MIN_LENGTH && !shown.contains(text));
-        secrets.sort_by_cached_key(|text| (Reverse(text.len()), text.clone()));
-        secrets.dedup();
+        secrets.retain(|text| text.len() >= MIN_LENGTH);
+        let finder = AhoCorasick::new(&secrets)?;
+        let shown = finder.find_overlapping_iter(&shown);
+        let shown: BTreeSet<_> = shown.map(|found| &secrets[found.pattern()]).collect();
         Ok(Self {
-            secrets,
+            secrets: AhoCorasick::new(secrets.iter().filter(|text| !shown.contains(text)))?,
             listed_line: Regex::new(LISTED_LINE)?,
             kubeadm_line: Regex::new(KUBEADM_LINE)?,
             quotation: Regex::new(&format!("{RELEASED_QUOTATION}|{FOREIGN_QUOTATION}"))?,
@@ -120,18 +121,28 @@ impl Redactor {
     fn line(&self, line: &str) -> String {
         let (kept, rest) =
             line.split_at(self.kubeadm_line.find(line).map_or(0, |found| found.end()));
-        let mut text = match self.quotation.find(rest) {
+        let text = match self.quotation.find(rest) {
             Some(start) => omit(&format!("{kept}{}{OMITTED}", &rest[..start.end()])),
             None => omit(line),
         };
-        for secret in &self.secrets {
-            if text.contains(secret) {
-                text = text.replace(secret, OMITTED);
-            }
-        }
+        let text = self.without_secrets(&text);
         self.credential
             .replace_all(&text, format!("${{1}}${{2}}{OMITTED}"))
             .into_owned()
+    }
+
+    /// Secrets that overlap are hidden together, so that no part of either remains.
+    fn without_secrets(&self, text: &str) -> String {
+        let found = self.secrets.find_overlapping_iter(text);
+        let found: BTreeSet<_> = found.map(|found| (found.start(), found.end())).collect();
+        let (mut clean, mut done) = (String::new(), 0);
+        for (start, end) in found {
+            if start >= done {
+                clean.extend([&text[done..start], OMITTED]);
+            }
+            done = done.max(end);
+        }
+        clean + &text[done..]
     }
 }
 
@@ -189,6 +200,14 @@ mod tests {
             let clean = redactor().message(text);
             assert!(!clean.contains("SEC") && clean[..4] == text[..4], "{clean}");
         }
+    }
+
+    #[test]
+    fn hides_all_of_secrets_that_overlap() {
+        let omitted = json!(["long-first-12345", "12345-second", "first-12"]);
+        let redactor = Redactor::new(&[omitted], &json!({})).unwrap();
+        let clean = redactor.message("a long-first-12345-second b");
+        assert_eq!(clean, format!("a {OMITTED} b"));
     }
 
     #[test]
