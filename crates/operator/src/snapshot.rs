@@ -1,5 +1,6 @@
 //! Reads the inputs of the planner and the N+1 analysis once, for the kubectl plugin.
 
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -16,6 +17,7 @@ use guestcluster_runtime::store::{NamespacedName, Store, Watch};
 use kube::{Api, Client};
 
 use crate::cache::capi_machines::{Caches, CapiMachines};
+use crate::cache::host_snapshots::HostSnapshots;
 use crate::cache::stores::Stores;
 use crate::cache::{architecture, capacity, capi_stores, host_pod, load_balancing};
 use crate::capk_detection::CapkDetector;
@@ -51,6 +53,7 @@ pub struct Snapshot {
     pub usage: Usage,
     stores: Stores,
     capi: CapiMachines,
+    host_snapshots: HostSnapshots,
 }
 
 impl Snapshot {
@@ -75,6 +78,7 @@ impl Snapshot {
             usage: capacity::usage(&stores),
             stores,
             capi,
+            host_snapshots: HostSnapshots::default(),
         })
     }
 
@@ -84,44 +88,53 @@ impl Snapshot {
     }
 
     /// Returns the fleet without these guests and their `maxPerHost`.
-    pub fn fleet_without(&self, guests: &[NamespacedName]) -> Fleet {
+    pub fn fleet_without(&self, guests: &BTreeSet<NamespacedName>) -> Fleet {
         let mut clusters = self.stores.clusters.all();
         clusters.retain(|cluster| !guests.contains(&NamespacedName::of(cluster.as_ref())));
         fleet(&self.stores, clusters, &self.capi, &Settings::default())
     }
 
-    /// Reads a guest's machines and the infrastructure. `others` is the rest of the fleet.
-    pub async fn observe(
-        &self,
+    /// Also lists what [`Self::observe`] needs, for the guests of one namespace or of all.
+    pub async fn with_guests(
+        mut self,
         client: &Client,
-        cluster: &ResolvedGuest,
-        desired: &Desired,
-        others: Fleet,
-    ) -> Result<Observed, ListError> {
-        let namespace = &desired.identity.namespace;
-        let stores = Stores {
-            hosts: self.stores.hosts.clone(),
-            host_pods: self.stores.host_pods.clone(),
-            clusters: self.stores.clusters.clone(),
+        namespace: Option<&str>,
+    ) -> Result<Self, ListError> {
+        let owners = Owners(client, namespace, labels::CLUSTER);
+        self.stores = Stores {
+            hosts: self.stores.hosts,
+            host_pods: self.stores.host_pods,
+            clusters: self.stores.clusters,
             namespaces: list(all(client)).await?,
             kubevirts: list(all(client)).await?,
             service_cidrs: list(all(client)).await?,
             storage_classes: list(all(client)).await?,
+            storage_profiles: list_if_permitted(all(client)).await?,
             priority_classes: list(all(client)).await?,
-            quotas: list(Watch::new(Api::namespaced(client.clone(), namespace))).await?,
-            services: list(owned(client, desired)).await?,
+            quotas: list(owners.neighbours()).await?,
+            services: list(owners.objects()).await?,
             // Read-only roles exclude Secrets. Status has most of what their metadata records.
-            secrets: list_if_permitted(owned(client, desired)).await?,
+            secrets: list_if_permitted(owners.objects()).await?,
             load_balancers: list_if_permitted(all(client).fields(load_balancing::SELECTOR)).await?,
-            ..machine_stores(client, desired).await?
+            ..owners.machines().await?
         };
-        let mut observed = without_probes(&stores, cluster, desired);
+        Ok(self)
+    }
+
+    /// Returns a guest's machines and the infrastructure.
+    pub fn observe(
+        &self,
+        cluster: &ResolvedGuest,
+        desired: &Desired,
+        fleet: Arc<Fleet>,
+    ) -> Observed {
+        let mut observed = without_probes(&self.stores, &self.host_snapshots, cluster, desired);
         observed.infra.usage = self.usage.clone();
         observed.fleet = Some(FleetView {
             analysis: None,
-            fleet: Arc::new(others),
+            fleet,
         });
-        Ok(observed)
+        observed
     }
 }
 
@@ -139,19 +152,39 @@ pub async fn machines(
     cluster: &ResolvedGuest,
     desired: &Desired,
 ) -> Result<Observed, ListError> {
-    let stores = machine_stores(client, desired).await?;
-    Ok(without_probes(&stores, cluster, desired))
+    let selector = format!("{}={}", labels::CLUSTER, desired.identity.name);
+    let owner = Owners(client, Some(&desired.identity.namespace), &selector);
+    let (stores, snapshots) = (owner.machines().await?, HostSnapshots::default());
+    Ok(without_probes(&stores, &snapshots, cluster, desired))
 }
 
-async fn machine_stores(client: &Client, desired: &Desired) -> Result<Stores, ListError> {
-    let launchers = format!("{}={}", labels::KUBEVIRT_APP, labels::KUBEVIRT_LAUNCHER);
-    Ok(Stores {
-        vms: list(owned(client, desired)).await?,
-        vmis: list(owned(client, desired)).await?,
-        launchers: list(owned(client, desired).labels(&launchers)).await?,
-        disks: list(owned(client, desired)).await?,
-        ..Stores::default()
-    })
+/// The guests in a namespace, or in all, whose objects match a label selector.
+struct Owners<'a>(&'a Client, Option<&'a str>, &'a str);
+
+impl Owners<'_> {
+    fn neighbours<K: Namespaced>(&self) -> Watch<K> {
+        match self.1 {
+            Some(namespace) => Watch::new(Api::namespaced(self.0.clone(), namespace)),
+            None => all(self.0),
+        }
+    }
+
+    fn objects<K: Namespaced>(&self) -> Watch<K> {
+        self.neighbours()
+            .labels(self.2)
+            .indexed_by(labels::CLUSTER_UID)
+    }
+
+    async fn machines(&self) -> Result<Stores, ListError> {
+        let launchers = format!("{}={}", labels::KUBEVIRT_APP, labels::KUBEVIRT_LAUNCHER);
+        Ok(Stores {
+            vms: list(self.objects()).await?,
+            vmis: list(self.objects()).await?,
+            launchers: list(self.objects().labels(&launchers)).await?,
+            disks: list(self.objects()).await?,
+            ..Stores::default()
+        })
+    }
 }
 
 async fn capi_machines(client: &Client) -> Result<CapiMachines, ListError> {
@@ -176,12 +209,6 @@ async fn capi_machines(client: &Client) -> Result<CapiMachines, ListError> {
 
 fn all<K: Cached>(client: &Client) -> Watch<K> {
     Watch::new(Api::all(client.clone()))
-}
-
-fn owned<K: Namespaced>(client: &Client, desired: &Desired) -> Watch<K> {
-    Watch::new(Api::namespaced(client.clone(), &desired.identity.namespace))
-        .labels(&format!("{}={}", labels::CLUSTER, desired.identity.name))
-        .indexed_by(labels::CLUSTER_UID)
 }
 
 async fn list_if_permitted<K: Cached>(watch: Watch<K>) -> Result<Store<K>, ListError> {

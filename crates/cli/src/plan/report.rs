@@ -1,5 +1,7 @@
 //! The result of `plan` for one guest.
 
+use std::collections::BTreeSet;
+
 use guestcluster_planner::fleet::preview::{Operation, Step, UsableWorkers};
 use guestcluster_planner::model::n_plus_one::{Analysis, GuestAnalysis, shortfall_message};
 use guestcluster_runtime::store::NamespacedName;
@@ -40,32 +42,42 @@ pub struct NPlusOne {
     affected_guests: Vec<String>,
 }
 
+fn passes(analysis: &Analysis, guest: &str) -> Option<bool> {
+    let result = analysis.guests.get(guest)?;
+    let is_known = result.inconclusive.is_empty()
+        && result
+            .zones
+            .iter()
+            .all(|zones| zones.count > 0 && zones.inconclusive.is_empty());
+    if worst(result).is_some() {
+        Some(false)
+    } else {
+        is_known.then_some(true)
+    }
+}
+
 impl NPlusOne {
-    pub fn new(guest: &str, before: &Analysis, after: &Analysis) -> Self {
-        let passes = |analysis: &Analysis, guest: &str| {
-            let result = analysis.guests.get(guest)?;
-            let is_known = result.inconclusive.is_empty()
-                && result
-                    .zones
-                    .iter()
-                    .all(|zones| zones.count > 0 && zones.inconclusive.is_empty());
-            if worst(result).is_some() {
-                Some(false)
-            } else {
-                is_known.then_some(true)
-            }
-        };
-        let is_affected = |other: &&String| {
-            *other != guest
-                && passes(after, other) == Some(false)
-                && passes(before, other) != Some(false)
-        };
+    pub fn new(guest: &str, before: &Analysis, after: &Analysis, affected: &[String]) -> Self {
         Self {
             before: passes(before, guest),
             after: passes(after, guest),
             message: after.guests.get(guest).and_then(worst),
-            affected_guests: after.guests.keys().filter(is_affected).cloned().collect(),
+            affected_guests: affected.to_vec(),
         }
+    }
+
+    /// Returns the guests that start to fail, except the `planned` ones, which have a report.
+    pub fn affected(
+        planned: &BTreeSet<String>,
+        before: &Analysis,
+        after: &Analysis,
+    ) -> Vec<String> {
+        let is_affected = |other: &&String| {
+            !planned.contains(*other)
+                && passes(after, other) == Some(false)
+                && passes(before, other) != Some(false)
+        };
+        after.guests.keys().filter(is_affected).cloned().collect()
     }
 
     fn lines(&self) -> Vec<String> {

@@ -36,6 +36,19 @@ fn host(name: &str, architecture: &str) -> Value {
     })
 }
 
+fn linstor(name: &str, layers: &str) -> Value {
+    json!({
+        "metadata": { "name": name }, "provisioner": "linstor.csi.linbit.com",
+        "parameters": { "linstor.csi.linbit.com/layerList": layers },
+    })
+}
+
+fn profile(name: &str, default: &str) -> Value {
+    let sets = [default, "ReadWriteOnce"]
+        .map(|mode| json!({ "accessModes": [mode], "volumeMode": "Block" }));
+    json!({ "metadata": { "name": name }, "spec": {}, "status": { "claimPropertySets": sets } })
+}
+
 /// The guest runs on the amd64 host `a`. KubeVirt's default has since become arm64.
 fn client(spare: &str) -> Client {
     let guest = guest();
@@ -50,6 +63,8 @@ fn client(spare: &str) -> Client {
         "nodes": [host("a", "amd64"), host("b", spare)],
         "pods": [launcher],
         "guestclusters": [guest],
+        "storageclasses": [linstor("local", "storage"), linstor("replicated", "drbd storage"), linstor("patched", "storage")],
+        "storageprofiles": [profile("local", "ReadWriteMany"), profile("replicated", "ReadWriteMany"), profile("patched", "ReadWriteOnce")],
         "kubevirts": [{ "metadata": { "name": "k" }, "spec": {}, "status": { "defaultArchitecture": "arm64" } }],
     });
     let server = tower::service_fn(move |request: http::Request<Body>| {
@@ -71,12 +86,18 @@ async fn a_preview_sees_the_hosts_and_what_the_guest_holds() {
     let (guest, client, snapshot) = (guest(), client("amd64"), snapshot("amd64").await);
     let desired = Desired::parse(&guest, &Settings::default()).unwrap();
     let guest = guest.into();
-    let observed = snapshot.observe(&client, &guest, &desired, snapshot.fleet_without(&[]));
-    let infra = observed.await.unwrap().infra;
+    let snapshot = snapshot.with_guests(&client, None).await.unwrap();
+    let infra = snapshot.observe(&guest, &desired, Arc::default()).infra;
     let hosts: Vec<_> = infra.hosts.iter().map(|host| &host.name).collect();
     assert_eq!(hosts, ["a", "b"]);
     let held: Vec<_> = infra.allocations.iter().map(|held| &held.machine).collect();
     assert_eq!(held, ["g-cp-1"]);
+    let mut profiles = infra.storage_profiles;
+    profiles.retain(|_, modes| !modes.is_empty());
+    assert!(
+        profiles.keys().eq(["patched", "replicated"]),
+        "{profiles:?}"
+    );
 }
 
 #[rstest]

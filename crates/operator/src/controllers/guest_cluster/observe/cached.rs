@@ -13,6 +13,7 @@ use guestcluster_runtime::store::NamespacedName;
 use kube::ResourceExt;
 
 use super::infra;
+use crate::cache::host_snapshots::HostSnapshots;
 use crate::cache::stores::{Stores, cluster_of, of_cluster, policies_of};
 use crate::cache::volume::node_affinity;
 use crate::cache::{convert, machines};
@@ -22,6 +23,7 @@ use crate::controllers::guest_cluster::{autoscaler, gateway, volumes};
 /// Adds the infrastructure to [`from_stores`].
 pub(crate) fn without_probes(
     stores: &Stores,
+    snapshots: &HostSnapshots,
     cluster: &ResolvedGuest,
     desired: &Desired,
 ) -> Observed {
@@ -31,9 +33,9 @@ pub(crate) fn without_probes(
         cluster,
         desired,
     };
-    let snapshots = crate::cache::host_snapshots::HostSnapshots::default();
-    let mut infra = infra::without_hosts(stores, &snapshots, &desired.settings, &scope);
-    infra::add_hosts(&mut infra, stores, &snapshots, &scope);
+    let mut infra = infra::without_hosts(stores, snapshots, &desired.settings, &scope);
+    let loan = infra::add_hosts(&mut infra, stores, snapshots, &scope);
+    snapshots.take_back(loan, &mut infra.clone());
     Observed {
         infra,
         ..from_stores(stores, &scope)
