@@ -2,6 +2,7 @@
 //!
 //! `snapshot` reads the cluster. Apart from `guest` and `live`, the checks are pure functions of its result.
 
+mod authorization;
 mod components;
 mod finding;
 mod guest;
@@ -80,6 +81,9 @@ pub async fn run(connection: &Connection, options: &Options) -> anyhow::Result<(
     let (client, _) = connection.open().await?;
     let cluster = Snapshot::read(&client, options.guest.namespace.as_deref()).await?;
     let mut findings = evaluate(&cluster, &options.guest);
+    // Its VMs settle the question.
+    findings.retain(|finding| !(options.live.live && finding.check == "kubelet-directory"));
+    findings.push(authorization::check(&client).await);
     Box::pin(guest::run(
         &client,
         &cluster,
@@ -133,6 +137,7 @@ fn evaluate(cluster: &Snapshot, guest: &PlannedGuest) -> Vec<Finding> {
         ("cdi", components::cdi(cluster)),
         ("operator", components::operator(cluster)),
         ("hosts", hosts::schedulable(cluster, &guest.shape)),
+        ("kubelet-directory", hosts::kubelet_directory(cluster)),
         ("taints", taints::check(cluster, &guest.shape)),
         (
             "cpu-manager",

@@ -2,12 +2,16 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+#[path = "files/check.rs"]
+mod check;
 #[path = "files/credentials.rs"]
 mod credentials;
 #[path = "files/existing_guest.rs"]
 mod existing_guest;
 #[path = "files/like_kubectl.rs"]
 mod like_kubectl;
+#[path = "files/manifests.rs"]
+mod manifests;
 #[path = "files/offline.rs"]
 mod offline;
 

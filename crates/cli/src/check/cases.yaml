@@ -34,6 +34,26 @@ cases:
   no fencer:
     given: {apis: {groups: []}}
     expect: {fencing: [warn, NodeHealthCheck]}
+  k0s with its own kubelet directory:
+    args: [--shared-cpu]
+    given:
+      version: v1.34.2+k0s
+      nodes: &unpinned [&bare {<<: *host, metadata: {name: host, labels: {kubevirt.io/schedulable: "true"}}}, *bare, *bare]
+      virtualmachineinstances: [{status: {phase: Scheduled}}]
+    expect: {kubelet-directory: [fail, --kubelet-root-dir]}
+  k0s that runs a VM:
+    args: [--shared-cpu]
+    given: {version: v1.34.2+k0s, nodes: *unpinned, virtualmachineinstances: [{status: {phase: Running}}]}
+  Deckhouse:
+    given:
+      kubevirts: 404
+      apis: {groups: [*fencer, {name: internal.virtualization.deckhouse.io, versions: []}]}
+    expect: {kubevirt: [fail, to itself, untested], disk-expansion: [unknown]}
+  LINSTOR without DRBD:
+    args: [--storage-class=ceph]
+    given:
+      storageclasses: [{metadata: {name: ceph}, provisioner: linstor.csi.linbit.com, parameters: {layerList: storage}}]
+    expect: {storage-profile: [warn, ReadWriteOnce], block-devices: [unknown, nonroot-devices]}
   old Kubernetes:
     given: {version: v1.32.9-eks-1}
     expect: {kubernetes: [fail, v1.33 or later]}

@@ -41,6 +41,12 @@ pub fn kubernetes(cluster: &Snapshot) -> Read<Outcome> {
 pub fn kubevirt(cluster: &Snapshot) -> Read<Outcome> {
     let required = format!("KubeVirt {} to {}", show(MIN_KUBEVIRT), show(MAX_KUBEVIRT));
     let kubevirt = cluster.kubevirts.as_ref()?.first();
+    if kubevirt.is_none() && cluster.serves("internal.virtualization.deckhouse.io")? {
+        return Ok(Outcome::fail(
+            "Deckhouse's virtualization keeps its KubeVirt and CDI to itself",
+            format!("install a separate {required}, and CDI; beside Deckhouse's, that is untested"),
+        ));
+    }
     let version = match deployed(kubevirt, "KubeVirt", "observedKubeVirtVersion", &required) {
         Ok(version) => version,
         Err(outcome) => return Ok(outcome),

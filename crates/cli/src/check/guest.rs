@@ -19,7 +19,7 @@ use serde_json::{Value, from_value, json};
 
 use super::finding::{Finding, Outcome, Status, Unknown};
 use super::snapshot::{Read, Snapshot};
-use super::storage;
+use super::{hosts, namespaces};
 use crate::connection::dynamic;
 use crate::manifests;
 use crate::shape::{Shape, prune};
@@ -102,10 +102,12 @@ impl<'a> Trial<'a> {
         let mut desired = Desired::parse(&guest, &cluster.settings())
             .map_err(|errors| Unknown::new(errors.to_string(), "correct the flags"))?;
         let fleet = Fleet::read(client).await?;
-        fleet.select_architecture(&mut desired);
-        let mut observed = fleet
-            .observe(client, &guest.clone().into(), &desired, fleet.fleet.clone())
+        let fleet = fleet
+            .with_guests(client, Some(&desired.identity.namespace))
             .await?;
+        fleet.select_architecture(&mut desired);
+        let mut observed =
+            fleet.observe(&guest.clone().into(), &desired, fleet.fleet.clone().into());
         // The namespace's label has a finding of its own.
         observed.infra.namespace_for_guests = true;
         Ok(Self {
@@ -181,22 +183,15 @@ impl<'a> Trial<'a> {
     }
 
     async fn dry_run(&self) -> Read<Outcome> {
-        let (mut infra, mut altered) = (self.observed.infra.clone(), None);
-        let class = self
-            .guest
-            .spec
-            .control_plane
-            .machine
-            .root_disk
-            .storage_class_name
-            .as_deref();
-        if let Ok((class, defaults)) = storage::pvc_defaults(self.cluster, class) {
-            let mode = defaults["volumeMode"].as_str().map(str::to_owned);
-            infra
-                .storage_profiles
-                .insert(class, mode.into_iter().collect());
+        if let Err(message) = self.try_create(&launcher(self.cluster)?).await? {
+            let message = message.replacen("a Pod", "a Pod like a VM's launcher", 1);
+            return Ok(if message.contains("violates PodSecurity") {
+                Outcome::fail(message, namespaces::ALLOW_LAUNCHERS)
+            } else {
+                self.refused(message, "exempt guests from that rule")
+            });
         }
-        let objects = sample_objects(&self.desired, &infra);
+        let (objects, mut altered) = (sample_objects(&self.desired, &self.observed.infra), None);
         for object in &objects {
             match self.try_create(object).await? {
                 Ok(admitted) => altered = altered.or_else(|| self.shortfall(&admitted)),
@@ -266,6 +261,32 @@ impl<'a> Trial<'a> {
             Unknown::new(format!("cannot try a {kind}: {error}"), ASK_ADMINISTRATOR)
         })
     }
+}
+
+/// Returns a Pod with the image and the security context that KubeVirt gives a launcher.
+fn launcher(cluster: &Snapshot) -> Read<Value> {
+    let status = &hosts::kubevirt(cluster)?["status"];
+    let [registry, version] = ["observedKubeVirtRegistry", "observedKubeVirtVersion"]
+        .map(|field| status[field].as_str().unwrap_or("kubevirt"));
+    let size = json!({ "cpu": "1", "memory": "1Gi" });
+    let mut pod = json!({
+        "apiVersion": "v1", "kind": "Pod",
+        "metadata": { "name": format!("virt-launcher-{NAME}") },
+        "spec": {
+            "automountServiceAccountToken": false,
+            "securityContext": { "runAsNonRoot": true, "seccompProfile": namespaces::launcher_seccomp(cluster)? },
+            "containers": [{
+                "name": "compute", "image": format!("{registry}/virt-launcher:{version}"),
+                "resources": { "requests": size, "limits": size },
+                "securityContext": {
+                    "allowPrivilegeEscalation": false,
+                    "capabilities": { "drop": ["ALL"], "add": ["NET_BIND_SERVICE"] },
+                },
+            }],
+        },
+    });
+    cluster.settings().helper_pods.apply_to_vmi(&mut pod);
+    Ok(pod)
 }
 
 /// Tells a refusal from a server or webhook that could not answer.

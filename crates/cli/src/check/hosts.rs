@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::components::{UPGRADE_1_8, is_1_8_before};
 use super::finding::{Outcome, Unknown, names};
-use super::snapshot::{Read, Snapshot, items};
+use super::snapshot::{Read, Snapshot, is_k0s, items};
 use super::taints::admits;
 use crate::shape::Shape;
 
@@ -78,8 +78,6 @@ pub fn cpu_manager(cluster: &Snapshot, shared_cpu: bool) -> Read<Outcome> {
     const GATE: &str = "add CPUManager to spec.configuration.developerConfiguration.featureGates \
                         of the KubeVirt object";
     const SHARE: &str = "or set `machine.dedicatedCPU: false` and check with --shared-cpu";
-    const DIRECTORY: &str = "KubeVirt before v1.10 finds the policy only in /var/lib/kubelet, \
-                             and k0s and MicroK8s use another directory";
     if shared_cpu {
         return Ok(Outcome::pass("not needed with shared CPUs"));
     }
@@ -101,7 +99,7 @@ pub fn cpu_manager(cluster: &Snapshot, shared_cpu: bool) -> Read<Outcome> {
             let has_gate = developer_config(cluster)
                 .is_ok_and(|config| items(&config["featureGates"]).any(|g| g == "CPUManager"));
             let fix = if has_gate {
-                format!("{KUBELET}; {SHARE}. {DIRECTORY}")
+                format!("{KUBELET}; {SHARE}")
             } else {
                 format!("{GATE} and {KUBELET}; {SHARE}")
             };
@@ -109,6 +107,30 @@ pub fn cpu_manager(cluster: &Snapshot, shared_cpu: bool) -> Read<Outcome> {
             Ok(Outcome::fail(message, fix).flags(["--shared-cpu"]))
         }
     }
+}
+
+/// virt-handler finds launchers only in `/var/lib/kubelet`. No API shows a kubelet's directory, but
+/// k0s has another by default.
+pub fn kubelet_directory(cluster: &Snapshot) -> Read<Outcome> {
+    let is_proven = || -> Read<bool> {
+        let has_policy = |host: &&HostNode| cpu_manager::is_enabled(host.labels());
+        Ok(vm_hosts(cluster)?.iter().any(has_policy) || *cluster.runs_vms.as_ref()?)
+    };
+    Ok(
+        if cluster
+            .version
+            .as_ref()
+            .is_ok_and(|version| is_k0s(version))
+            && !is_proven()?
+        {
+            Outcome::fail(
+                "no VM has started, and none can in the default kubelet directory of k0s",
+                "start each k0s worker with --kubelet-root-dir=/var/lib/kubelet; if you have, check with --live",
+            )
+        } else {
+            Outcome::pass("no sign of another than /var/lib/kubelet")
+        },
+    )
 }
 
 pub fn vm_hosts(cluster: &Snapshot) -> Read<Vec<&HostNode>> {

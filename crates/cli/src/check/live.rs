@@ -48,7 +48,7 @@ pub struct LiveOptions {
     /// Also boot small VMs on two hosts, and test storage and network from inside. They get a namespace of
     /// their own, which is deleted at the end, also after Ctrl-C.
     #[arg(long)]
-    live: bool,
+    pub live: bool,
 
     /// The containerDisk of those VMs; default: the stock disk of the chart value nodeImages.
     #[arg(long, value_name = "REFERENCE", requires = "live")]
@@ -139,15 +139,16 @@ impl Steps<'_> {
         self.request_address().await;
         let clone = async {
             let services = ["server", "client"].map(|vm| manifests::service(vm, vm, "ClusterIP"));
-            for object in
-                services
-                    .into_iter()
-                    .chain(site.machine(&sandbox.namespace, "server", &[]))
+            for object in services
+                .into_iter()
+                .chain(site.machine(&sandbox.namespace, "server", &[]))
+                .chain([site.rival(&sandbox.namespace)])
             {
                 sandbox.create_object(&object).await?;
             }
             sandbox.wait_for_disk("server").await?;
-            Ok(((), "CDI cloned the disk".to_owned()))
+            sandbox.wait_for_disk("rival").await?;
+            Ok(((), "CDI made two larger clones at once".to_owned()))
         };
         self.step("disk-clone", verdicts::CLONE, clone).await?;
         let boot = async {

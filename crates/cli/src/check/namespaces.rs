@@ -2,12 +2,15 @@
 
 use guestcluster_api::labels::GUESTS_NAMESPACE;
 use kube::ResourceExt;
+use serde_json::{Value, json};
 
 use super::finding::{Outcome, Unknown, names};
 use super::snapshot::{Read, Snapshot};
 
 /// OVN-Kubernetes requires this label, with any value, on a namespace with a primary UDN.
 const PRIMARY_UDN: &str = "k8s.ovn.org/primary-user-defined-network";
+pub const ALLOW_LAUNCHERS: &str = "set the namespace label pod-security.kubernetes.io/enforce=baseline, or \
+                                   spec.configuration.seccompConfiguration of the KubeVirt object";
 
 pub fn label(cluster: &Snapshot, requested: Option<&str>) -> Read<Outcome> {
     let namespaces = cluster.namespaces.as_ref()?;
@@ -56,7 +59,6 @@ pub fn primary_network(cluster: &Snapshot) -> Read<Outcome> {
     ))
 }
 
-/// Launcher Pods have no seccomp profile unless KubeVirt is given one.
 pub fn pod_security(cluster: &Snapshot) -> Read<Outcome> {
     const LEVEL: &str = "pod-security.kubernetes.io/enforce";
     let mut restricted: Vec<_> = cluster.namespaces.as_ref()?.iter().collect();
@@ -69,24 +71,25 @@ pub fn pod_security(cluster: &Snapshot) -> Read<Outcome> {
     if restricted.is_empty() {
         return Ok(Outcome::pass("no guest namespace is labelled restricted"));
     }
+    Ok(if launcher_seccomp(cluster)?.is_null() {
+        let names = names(restricted);
+        let message = format!("the level restricted rejects every launcher Pod in {names}");
+        Outcome::fail(message, ALLOW_LAUNCHERS)
+    } else {
+        Outcome::pass("launcher Pods have a seccomp profile")
+    })
+}
+
+/// Launcher Pods have no seccomp profile unless KubeVirt is given one.
+pub fn launcher_seccomp(cluster: &Snapshot) -> Read<Value> {
     let seccomp =
         &super::hosts::kubevirt(cluster)?["spec"]["configuration"]["seccompConfiguration"];
     let profile = &seccomp["virtualMachineInstanceProfile"]["customProfile"];
-    Ok(
-        if profile["runtimeDefaultProfile"] == true || profile["localhostProfile"].is_string() {
-            Outcome::pass("launcher Pods have a seccomp profile")
-        } else {
-            Outcome::fail(
-                format!(
-                    "the level restricted rejects every launcher Pod in {}",
-                    names(restricted)
-                ),
-                format!(
-                    "set the namespace label {LEVEL}=baseline, or spec.configuration.seccompConfiguration of the KubeVirt object"
-                ),
-            )
-        },
-    )
+    Ok(match profile["localhostProfile"].as_str() {
+        Some(file) => json!({ "type": "Localhost", "localhostProfile": file }),
+        None if profile["runtimeDefaultProfile"] == true => json!({ "type": "RuntimeDefault" }),
+        None => Value::Null,
+    })
 }
 
 /// CSI controllers and autoscalers need the infrastructure's API server.
@@ -111,5 +114,5 @@ pub fn api_access(cluster: &Snapshot) -> Read<Outcome> {
         ),
         "add it to the chart value helperPods.labels",
     );
-    Ok(outcome.value("helperPods.labels", serde_json::json!({ LABEL: "true" })))
+    Ok(outcome.value("helperPods.labels", json!({ LABEL: "true" })))
 }

@@ -32,6 +32,8 @@ pub struct Snapshot {
     pub kubevirts: Objects,
     /// The attachment of KubeVirt's migration network, and whether it exists.
     pub migration_network: Read<Option<(String, bool)>>,
+    /// Whether a VMI runs. Read only on k0s.
+    pub runs_vms: Read<bool>,
     pub cdis: Objects,
     /// Deployments of the operator.
     pub operators: Objects,
@@ -129,8 +131,15 @@ impl Snapshot {
         let kubevirts = read("kubevirt.io/v1", "KubeVirt", all()).await;
         let groups = client.list_api_groups().await;
         let groups = groups.map(|list| list.groups.into_iter().map(|group| group.name).collect());
+        let vmis = if version.as_ref().is_ok_and(|version| is_k0s(version)) {
+            read("kubevirt.io/v1", "VirtualMachineInstance", all()).await
+        } else {
+            Ok(Vec::new())
+        };
+        let is_running = |vmi: &DynamicObject| vmi.data["status"]["phase"] == "Running";
         Ok(Self {
             version,
+            runs_vms: vmis.map(|vmis| vmis.iter().any(is_running)),
             api_groups: classify("apis", groups),
             nodes: classify("nodes", list(Api::all(client.clone()), None).await),
             migration_network: migration_network(client, &kubevirts).await,
@@ -152,6 +161,10 @@ impl Snapshot {
             has_requested_namespace: namespace.is_some(),
         })
     }
+}
+
+pub fn is_k0s(version: &str) -> bool {
+    version.contains("+k0s")
 }
 
 fn containers(deployments: &[DynamicObject]) -> impl Iterator<Item = &Value> {

@@ -2,12 +2,13 @@
 
 use std::cmp::Reverse;
 
+use guestcluster_planner::model::site::storage::refuses_default;
 use guestcluster_planner::model::volumes::{
     EXPANSION_GATE, HOTPLUG_GATE, gate_advice, missing_gates,
 };
 use kube::ResourceExt;
 use kube::api::DynamicObject;
-use serde_json::Value;
+use serde_json::{Value, from_value};
 
 use super::components::UPGRADE_1_8;
 use super::finding::{Outcome, Unknown, names};
@@ -63,10 +64,13 @@ pub fn profile(cluster: &Snapshot, requested: Option<&str>) -> Read<Outcome> {
     let (name, defaults) = pvc_defaults(cluster, requested)?;
     let modes = items(&defaults["accessModes"]).filter_map(Value::as_str);
     let modes = modes.collect::<Vec<_>>().join(", ");
-    if modes.is_empty() {
+    if lacks_access_mode(cluster, requested) {
         let patch = r#"{"spec":{"claimPropertySets":[{"accessModes":["ReadWriteOnce"],"volumeMode":"Filesystem"}]}}"#;
         return Ok(Outcome::warn(
-            format!("StorageProfile {name} is empty, so the operator falls back to ReadWriteOnce"),
+            format!(
+                "StorageProfile {name} is empty or wrong for its class, so the operator falls back to \
+                 ReadWriteOnce, and spec.volumes cannot use it"
+            ),
             format!(
                 "state what the storage supports, for example \
                  `kubectl patch storageprofile {name} --type=merge -p '{patch}'`"
@@ -76,13 +80,28 @@ pub fn profile(cluster: &Snapshot, requested: Option<&str>) -> Read<Outcome> {
     Ok(Outcome::pass(format!("{name} defaults to {modes}")))
 }
 
+/// Returns whether CDI would choose no access mode, or one that the driver refuses.
+pub fn lacks_access_mode(cluster: &Snapshot, requested: Option<&str>) -> bool {
+    let Ok((_, defaults)) = pvc_defaults(cluster, requested) else {
+        return false;
+    };
+    let modes: Vec<String> = from_value(defaults["accessModes"].clone()).unwrap_or_default();
+    let class = select(
+        cluster.storage_classes.as_deref().unwrap_or_default(),
+        requested,
+    );
+    let class = class.and_then(|class| from_value(class.data.clone()).ok());
+    modes.is_empty() || class.is_some_and(|class| refuses_default(&class, &modes))
+}
+
 pub fn block_devices(cluster: &Snapshot, requested: Option<&str>) -> Read<Outcome> {
     let (name, defaults) = pvc_defaults(cluster, requested)?;
     if defaults["volumeMode"] == "Block" {
         return Err(Unknown::new(
             format!("{name} uses Block volumes; the API does not show whether CDI may open them"),
             "set `device_ownership_from_security_context = true` in containerd or CRI-O on each \
-             host; or set `volumeMode: Filesystem` on each disk",
+             host, or `nonroot-devices: true` in RKE2 or k3s; or set `volumeMode: Filesystem` on each \
+             disk",
         ));
     }
     Ok(Outcome::pass(format!("{name} uses Filesystem volumes")))

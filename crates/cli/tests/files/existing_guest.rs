@@ -58,7 +58,7 @@ async fn a_repeated_create_keeps_the_security_settings() {
     assert!(sh("create old --as nobody")[1].contains("forbidden"));
     let [_, refusal] = sh("! create old --kubeconfig /dev/null | kubectl apply -f -");
     assert!(
-        refusal.contains("immutable") && refusal.contains("--no-hardening"),
+        refusal.contains("once the guest runs") && refusal.contains("--no-hardening"),
         "{refusal}"
     );
 }

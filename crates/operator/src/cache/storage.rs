@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use guestcluster_planner::model::observed::Infra;
+use guestcluster_planner::model::site::storage::refuses_default;
+use guestcluster_runtime::store::NamespacedName;
 use k8s_openapi::api::core::v1::ResourceQuota;
 use kube::{Resource, ResourceExt};
 
@@ -63,7 +65,10 @@ fn storage_profiles(stores: &Stores) -> BTreeMap<String, BTreeSet<String>> {
                 .status
                 .iter()
                 .flat_map(|status| &status.claim_property_sets);
-            let usable = sets.filter(|set| !set.access_modes.is_empty());
+            let class = stores.storage_classes.get(&NamespacedName::of(&**profile));
+            let is_refused = (class.zip(sets.clone().next()))
+                .is_some_and(|(class, default)| refuses_default(&class, &default.access_modes));
+            let usable = sets.filter(|set| !is_refused && !set.access_modes.is_empty());
             all.insert(
                 profile.name_any(),
                 usable

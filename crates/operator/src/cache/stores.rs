@@ -108,7 +108,7 @@ pub struct Stores {
     /// ResourceQuotas.
     pub quotas: Store<ResourceQuota>,
     /// Storage classes.
-    pub storage_classes: Store<PartialObjectMeta<StorageClass>>,
+    pub storage_classes: Store<StorageClass>,
     /// ServiceCIDRs (Kubernetes 1.33 and later).
     pub service_cidrs: Store<SlimServiceCidr>,
     /// Namespaces.

@@ -16,6 +16,7 @@ use crate::manifests;
 use crate::model::action::{Action, Kind, Object};
 use crate::model::desired::Pool;
 use crate::model::observed::Disk;
+use crate::model::site::storage::needs_copies;
 use crate::model::volumes::{CLONE_TYPE, FULL_COPY};
 
 /// Imports the golden images of the spec, and those that are to follow them.
@@ -169,18 +170,17 @@ fn is_zonal(key: &SelectorKey) -> bool {
     )
 }
 
-/// CDI expands a snapshot's clone at once. Longhorn may still be filling it then, which can damage it.
-fn is_longhorn_clone(context: &Context<'_>, disk: &Object) -> bool {
+fn is_unsafe_clone(context: &Context<'_>, disk: &Object) -> bool {
     let (infra, spec) = (&context.observed.infra, &disk.body["spec"]);
     let class = spec["storage"]["storageClassName"].as_str();
     let class = class.or(infra.default_storage_class.as_deref());
     let provisioner = class.and_then(|class| infra.provisioners.get(class));
     (spec["source"]["pvc"].is_object() || spec["sourceRef"].is_object())
-        && provisioner.is_some_and(|name| name == "driver.longhorn.io")
+        && provisioner.is_some_and(|name| needs_copies(name))
 }
 
 fn create(context: &Context<'_>, plan: &mut PlanBuilder, mut disk: Object) {
-    if is_longhorn_clone(context, &disk) {
+    if is_unsafe_clone(context, &disk) {
         disk.body["metadata"]["annotations"][CLONE_TYPE] = json!(FULL_COPY);
     }
     plan.push(Action::Create(manifests::with_access_mode(

@@ -14,6 +14,9 @@ use crate::model::action::{Kind, Object};
 use crate::model::desired::{Desired, Pool};
 use crate::model::observed::Infra;
 
+/// Marks a DataVolume that no VM waits for: an image.
+pub(super) const BIND_NOW: &str = "cdi.kubevirt.io/storage.bind.immediate.requested";
+
 /// Renders all disks of a machine, root disk first.
 pub fn machine_disks(desired: &Desired, pool: &Pool, machine: &str) -> Vec<Object> {
     let mut disks = vec![root_disk(desired, pool, machine)];
@@ -122,7 +125,10 @@ pub(crate) fn with_access_mode(infra: &Infra, mut disk: Object) -> Object {
         Some(mode) => !known.contains(mode),
         None => known.is_empty(),
     });
-    if has_no_default && storage["accessModes"].is_null() {
+    // CDI then reads all copies of an image on one host. LINSTOR and Longhorn let no further hosts
+    // attach a shared Block volume.
+    let is_image = disk.body["metadata"]["annotations"][BIND_NOW].is_string();
+    if is_image || (has_no_default && storage["accessModes"].is_null()) {
         disk.body["spec"]["storage"]["accessModes"] = json!(["ReadWriteOnce"]);
     }
     disk

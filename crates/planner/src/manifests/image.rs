@@ -11,7 +11,7 @@ use guestcluster_capacity::Quantity;
 use serde_json::{Value, json};
 
 use super::canonical;
-use super::disk::data_volume;
+use super::disk::{BIND_NOW, data_volume};
 use crate::model::action::Object;
 use crate::model::baking;
 use crate::model::desired::{Desired, Pool};
@@ -150,8 +150,7 @@ fn render(desired: &Desired, image: &Image, disk: &Disk) -> Object {
 /// Renders a DataVolume that is filled without waiting for a VM.
 pub(super) fn image_volume(metadata: Value, spec: Value, disk: &Disk) -> Object {
     let mut image = data_volume(metadata, spec, disk);
-    image.body["metadata"]["annotations"]["cdi.kubevirt.io/storage.bind.immediate.requested"] =
-        json!("true");
+    image.body["metadata"]["annotations"][BIND_NOW] = json!("true");
     image
 }
 

@@ -312,7 +312,7 @@ pub struct Infra {
     pub image_namespace_shared: bool,
     /// A namespace that a waiting edit takes an image from is not.
     pub next_image_unshared: bool,
-    /// The volume modes for which CDI knows an access mode, by StorageClass.
+    /// The volume modes for which CDI knows a usable access mode, by StorageClass.
     pub storage_profiles: BTreeMap<String, BTreeSet<String>>,
     /// The provisioner of each StorageClass, as far as CDI has reported it.
     pub provisioners: BTreeMap<String, String>,

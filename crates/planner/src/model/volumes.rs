@@ -273,7 +273,7 @@ pub(crate) fn class_problem(
             (
                 Reason::StorageClassUnusable,
                 format!(
-                    "CDI knows no access mode for {name}. Set spec.claimPropertySets of StorageProfile {name}"
+                    "CDI knows no access mode that {name} supports. Set spec.claimPropertySets of StorageProfile {name}"
                 ),
             )
         }

@@ -8,6 +8,8 @@ use guestcluster_planner::manifests::network_policy::egress::site_egress;
 use guestcluster_planner::manifests::{network_data, source_in};
 use guestcluster_planner::model::baking::BakeSettings;
 use guestcluster_planner::model::site::load_balancing::request_early_address;
+use guestcluster_planner::model::site::storage::needs_copies;
+use guestcluster_planner::model::volumes::{CLONE_TYPE, FULL_COPY};
 use serde_json::{Value, json};
 
 use super::LiveOptions;
@@ -22,6 +24,7 @@ pub const SERVICE: TypeName<'_> = ("v1", "Service");
 pub const ROLE: &str = "guestcluster.dev/check";
 /// `probe.sh` serves this port and the next.
 const PORT: u16 = 8080;
+const BIND_NOW: &str = "cdi.kubevirt.io/storage.bind.immediate.requested";
 
 /// What the operator would make of the cluster and its chart values.
 #[derive(Clone, Default)]
@@ -44,7 +47,7 @@ pub struct Site {
     /// The chart value `nodeImages`, with its defaults.
     node_images: Value,
     storage: Value,
-    binds_late: bool,
+    needs_copies: bool,
     mtu: Option<u16>,
     /// By how much the operator lowers DHCP's MTU on its own.
     route_overhead: u16,
@@ -97,8 +100,10 @@ impl Site {
             egress_policy: egress_policy(cluster),
             node_images,
             storage,
-            binds_late: class
-                .is_some_and(|class| class.data["volumeBindingMode"] == "WaitForFirstConsumer"),
+            needs_copies: class.is_some_and(|class| {
+                class.data["volumeBindingMode"] == "WaitForFirstConsumer"
+                    || class.data["provisioner"].as_str().is_some_and(needs_copies)
+            }),
             route_overhead: if mtu.is_some() {
                 0
             } else {
@@ -115,22 +120,39 @@ impl Site {
             "image",
             &json!({ field: source, "storage": self.storage }),
         );
-        disk["metadata"]["annotations"] =
-            json!({ "cdi.kubevirt.io/storage.bind.immediate.requested": "true" });
+        disk["metadata"]["annotations"][BIND_NOW] = json!("true");
+        disk["spec"]["storage"]["accessModes"] = json!(["ReadWriteOnce"]);
+        disk
+    }
+
+    /// Like a root disk, it is larger than its image.
+    fn clone_of_image(&self, namespace: &str, name: &str) -> Value {
+        let source = json!({ "pvc": { "namespace": namespace, "name": "image" } });
+        let spec = json!({ "source": source, "storage": self.storage });
+        let mut disk = object(DATA_VOLUME, name, &spec);
+        let size = &mut disk["spec"]["storage"]["resources"]["requests"]["storage"];
+        let image: Quantity = size
+            .as_str()
+            .unwrap_or_default()
+            .parse()
+            .unwrap_or_default();
+        *size = json!((image + Quantity::units(1 << 30)).to_string());
+        if self.needs_copies {
+            disk["metadata"]["annotations"][CLONE_TYPE] = json!(FULL_COPY);
+        }
+        disk
+    }
+
+    /// Returns a clone without a VM, which competes for the image as a guest's disks do.
+    pub fn rival(&self, namespace: &str) -> Value {
+        let mut disk = self.clone_of_image(namespace, "rival");
+        disk["metadata"]["annotations"][BIND_NOW] = json!("true");
         disk
     }
 
     /// Returns the disk, user-data and VMI of `server`, `client` or `pinned`.
     pub fn machine(&self, namespace: &str, name: &str, targets: &[(&str, String)]) -> [Value; 3] {
-        let source = json!({ "pvc": { "namespace": namespace, "name": "image" } });
-        let mut disk = object(
-            DATA_VOLUME,
-            name,
-            &json!({ "source": source, "storage": self.storage }),
-        );
-        if self.binds_late {
-            disk["metadata"]["annotations"] = json!({ "cdi.kubevirt.io/cloneType": "copy" });
-        }
+        let disk = self.clone_of_image(namespace, name);
         let secret = json!({
             "apiVersion": "v1", "kind": "Secret", "metadata": { "name": name },
             "stringData": { "userdata": format!("#cloud-config\n{}\n", self.cloud_config(name, targets)) },
@@ -233,9 +255,7 @@ fn storage_request(cluster: &Snapshot, class: Option<&str>, size: Option<&str>) 
     );
     let mut storage =
         json!({ "resources": { "requests": { "storage": size } }, "storageClassName": class });
-    if storage::pvc_defaults(cluster, class)
-        .is_ok_and(|(_, defaults)| defaults["accessModes"].is_null())
-    {
+    if storage::lacks_access_mode(cluster, class) {
         storage["accessModes"] = json!(["ReadWriteOnce"]);
     }
     Ok(storage)
