@@ -180,7 +180,7 @@ spec:
                             description: Name of an existing bucket.
                             maxLength: 63
                             minLength: 3
-                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            pattern: ^[a-z0-9]([-a-z0-9._]*[a-z0-9])?$
                             type: string
                           credentialsSecret:
                             description: "Secret with `accessKeyId`, `secretKey` and, for a private CA, `ca.crt`, labelled\n`guestcluster.dev/backup-storage=true`."

@@ -618,7 +618,7 @@ spec:
                               bucket:
                                 maxLength: 63
                                 minLength: 3
-                                pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                pattern: ^[a-z0-9]([-a-z0-9._]*[a-z0-9])?$
                                 type: string
                               credentialsSecret:
                                 maxLength: 253

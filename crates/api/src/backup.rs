@@ -210,7 +210,10 @@ pub struct S3Destination {
     #[schemars(length(max = 300), pattern(r"^https?://[-A-Za-z0-9.:\[\]]+/?$"))]
     pub endpoint: String,
     /// Name of an existing bucket.
-    #[schemars(length(min = 3, max = 63), pattern(OBJECT_NAME))]
+    #[schemars(
+        length(min = 3, max = 63),
+        pattern("^[a-z0-9]([-a-z0-9._]*[a-z0-9])?$")
+    )]
     pub bucket: String,
     /// Path in the bucket under which backups are stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]

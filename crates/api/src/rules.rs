@@ -284,8 +284,8 @@ pub(crate) fn machine_counts(schema: &mut Schema) {
     );
 }
 
-/// Limits the text in `spec.node`, which every reconcile hashes once for each pool.
-pub(crate) fn common_node_size(schema: &mut Schema) {
+/// Returns an expression for the length of the text in the `node` of `parent`.
+fn node_text(parent: &str) -> String {
     let sizes = [
         (
             "files",
@@ -297,14 +297,24 @@ pub(crate) fn common_node_size(schema: &mut Schema) {
         ("sshAuthorizedKeys", "size(x)"),
     ]
     .map(|(list, size)| {
-        format!("(has(self.node.{list}) ? self.node.{list}.map(x, {size}).sum() : 0)")
+        format!("(has({parent}.node.{list}) ? {parent}.node.{list}.map(x, {size}).sum() : 0)")
     });
+    format!("(has({parent}.node) ? {} : 0)", sizes.join(" + "))
+}
+
+/// Limits the only fields that can fill an object, which etcd limits to 1.5 MiB with its status.
+pub(crate) fn node_sizes(schema: &mut Schema) {
+    let [common, control_plane, pool] = ["self", "self.controlPlane", "w"].map(node_text);
+    no_excess(
+        schema,
+        &format!("{common} + {control_plane} + self.workers.map(w, {pool}).sum() - 1048576"),
+        "the files, commands, CAs and keys of all machines must not exceed 1 MiB, so that status fits: \
+         move large files to a ConfigMap and use configMapKeyRef",
+    );
+    // Every reconcile hashes the common text once for each pool.
     rule(
         schema,
-        &format!(
-            "!has(self.node) || ({}) * size(self.workers) <= 4194304",
-            sizes.join(" + ")
-        ),
+        &format!("{common} * size(self.workers) <= 4194304"),
         "the files, commands, CAs and keys in spec.node, times the number of pools, must not exceed 4 MiB: \
          move large files to a ConfigMap and use configMapKeyRef",
     );

@@ -107,7 +107,7 @@ pub use volumes::{GuestStorageClass, Volumes};
 #[x_kube(validation = security::has_audit_policy())]
 #[serde(rename_all = "camelCase", remote = "Self")]
 #[schemars(!remote, rename = "GuestClusterSpec")]
-#[schemars(transform = crate::rules::machine_counts, transform = crate::rules::common_node_size)]
+#[schemars(transform = crate::rules::machine_counts, transform = crate::rules::node_sizes)]
 #[x_kube(validation = Rule::new("has(self.tenant) ? has(oldSelf.tenant) && self.tenant == oldSelf.tenant : !has(oldSelf.tenant)")
     .message("tenant is immutable, because it is a label on every machine"))]
 #[x_kube(validation = Rule::new("has(self.classRef) || has(self.version)")

@@ -1,8 +1,10 @@
 //! Every field of every CRD is bounded.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use crate::admission::cluster::{ROOT, read_yaml, schema};
+use crate::admission::cluster::{
+    Cluster, GUESTS, ROOT, assert_response, crd, guest, read_yaml, schema,
+};
 
 fn unbounded(path: &str, schema: &Value, found: &mut Vec<String>) {
     let has = |keyword: &str| schema.get(keyword).is_some();
@@ -40,4 +42,28 @@ fn every_string_list_and_map_has_a_limit() {
         );
     }
     assert!(found.is_empty(), "{found:#?}");
+}
+
+#[tokio::test]
+#[ignore = "needs tools"]
+async fn largest_spec_leaves_room_for_status() {
+    let cluster = Cluster::start(&[]).await;
+    cluster.install(&crd().to_string()).await;
+    let admin = cluster.admin();
+    let node =
+        |kib: usize| json!({ "files": [{ "path": "/a", "content": "a".repeat(kib << 10) }] });
+    let spec = |kib| {
+        let pool = json!({ "name": "a", "replicas": 1, "node": node(kib) });
+        json!({ "node": node(340), "controlPlane": { "node": node(340) }, "workers": [pool] })
+    };
+    let refused = admin.send("POST", GUESTS, &guest("a", &spec(345))).await;
+    assert_response(refused, "so that status fits", &json!("1,025 KiB"));
+    let largest = guest("a", &spec(343));
+    admin.send("POST", GUESTS, &largest).await.unwrap();
+    let machine =
+        |n| json!({ "name": format!("a-a-{n}"), "phase": "Ready", "host": "h".repeat(250) });
+    let machines: Vec<_> = (0..1000).map(machine).collect();
+    let status = json!({ "status": { "workers": [{ "name": "a", "machines": machines }] } });
+    let path = format!("{GUESTS}/a/status");
+    admin.send("PATCH", &path, &status).await.unwrap();
 }
