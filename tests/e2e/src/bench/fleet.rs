@@ -3,6 +3,7 @@
 pub mod copies;
 pub mod hanging;
 mod idle;
+pub mod tenfold;
 
 use std::time::{Duration, Instant};
 

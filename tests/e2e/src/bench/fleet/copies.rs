@@ -30,7 +30,7 @@ use crate::kubectl::apply;
 const GUESTS: u32 = 1000;
 /// This many guests share one copy of the hosts.
 const GUESTS_PER_RACK: u32 = 10;
-const NAMESPACE: &str = "original";
+pub(super) const NAMESPACE: &str = "original";
 
 /// The resources to copy, as kubectl's arguments and etcd's key prefix.
 type Resources = &'static [(&'static str, &'static str)];
@@ -63,17 +63,12 @@ const GUEST: Resources = &[
 pub async fn run(env: &TestEnv, results: &mut Results, operators: &[(&str, &Path)]) -> Result<()> {
     let original = Cluster::new(env, NAMESPACE, "guest");
     let fakes = original.fake_machines().await?;
-    let mut guest = manifest(NAMESPACE, original.name);
-    guest["spec"]["controlPlane"]["replicas"] = json!(3);
-    guest["spec"]["workers"] =
-        json!([{ "name": "general", "replicas": 3, "machine": { "cpu": 2, "memory": "2Gi" } }]);
-    guest["spec"]["controlPlane"]["endpoint"] = json!({});
     // It would repair the machine that is made to fail.
     crate::guest::scale_operator(env, 0).await?;
     // A baseline would not manage a guest that a later release has created.
     let (_, oldest) = operators.last().context("no operator")?;
     let mut creator = super::idle::start(&env.infra()?.run_dir().kubeconfig(), oldest)?;
-    apply(env, &guest).await?;
+    apply(env, &manifest_of(NAMESPACE, 3)).await?;
     original.settle().await?;
     creator.kill().await?;
     let address = fakes
@@ -82,7 +77,6 @@ pub async fn run(env: &TestEnv, results: &mut Results, operators: &[(&str, &Path
         .get(&(NAMESPACE.to_owned(), "guest-cp-1".to_owned()))
         .context("no machine")?
         .address;
-    let host = Regex::new("host-[0-9]")?;
     // A probe that bypasses the alias makes the operator label the shared Nodes for its own rack.
     let any_rack = Regex::new("(host-[0-9])(-[0-9]+)?")?;
     for rack in 0..GUESTS / GUESTS_PER_RACK {
@@ -93,17 +87,8 @@ pub async fn run(env: &TestEnv, results: &mut Results, operators: &[(&str, &Path
             .await?;
     }
 
-    let bin = tools::ensure(&Progress::detect())?.binaries.bin;
     let scratch = tempfile::tempdir_in(env.infra()?.run_dir().root())?;
-    let server = Server::start(&bin, scratch.path()).await;
-    let service = original.infra_object("service/guest-api").await?;
-    load(
-        env,
-        &server,
-        &host,
-        &service["spec"]["clusterIP"].to_string(),
-    )
-    .await?;
+    let server = copies(&original, scratch.path(), GUESTS).await?;
     let worker = (NAMESPACE.to_owned(), "guest-general-1".to_owned());
     for (name, binary) in operators {
         let fail = |is_failed| {
@@ -118,12 +103,34 @@ pub async fn run(env: &TestEnv, results: &mut Results, operators: &[(&str, &Path
     Ok(())
 }
 
+/// Returns the manifest of the original, or of its copy in `tenant-NUMBER`.
+pub(super) fn manifest_of(namespace: &str, workers: u32) -> Value {
+    let mut guest = manifest(namespace, "guest");
+    let machine = json!({ "cpu": 2, "memory": "2Gi" });
+    guest["spec"]["controlPlane"]["replicas"] = json!(3);
+    guest["spec"]["workers"] =
+        json!([{ "name": "general", "replicas": workers, "machine": machine }]);
+    guest["spec"]["controlPlane"]["endpoint"] = json!({});
+    guest
+}
+
+/// Starts a bare API server with copies of a guest.
+pub(super) async fn copies(original: &Cluster<'_>, scratch: &Path, guests: u32) -> Result<Server> {
+    let bin = tools::ensure(&Progress::detect())?.binaries.bin;
+    let server = Server::start(&bin, scratch).await;
+    let service = original.infra_object("service/guest-api").await?;
+    let endpoint = service["spec"]["clusterIP"].to_string();
+    load(original.env, &server, guests, &endpoint).await?;
+    Ok(server)
+}
+
 fn alias(rack: u32) -> String {
     format!("10.244.250.{}", rack + 1)
 }
 
 /// `endpoint` is the quoted ClusterIP of the original's endpoint Service.
-async fn load(env: &TestEnv, server: &Server, host: &Regex, endpoint: &str) -> Result<()> {
+async fn load(env: &TestEnv, server: &Server, guests: u32, endpoint: &str) -> Result<()> {
+    let host = Regex::new("host-[0-9]")?;
     let crds = Api::<CustomResourceDefinition>::all(env.client());
     for mut crd in crds.list(&ListParams::default()).await? {
         crd.metadata.resource_version = None;
@@ -139,7 +146,7 @@ async fn load(env: &TestEnv, server: &Server, host: &Regex, endpoint: &str) -> R
         .get("guest")
         .await?;
     let uid = original.metadata.uid.context("no UID")?;
-    for number in 0..GUESTS {
+    for number in 0..guests {
         let rack = format!("$0-{}", number / GUESTS_PER_RACK);
         let (own, namespace) = (
             format!("{number:08}{}", &uid[8..]),

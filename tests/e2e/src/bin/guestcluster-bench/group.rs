@@ -28,6 +28,8 @@ pub(crate) enum Group {
     PaceMinors,
     /// Memory and CPU with 1,000 copies of a fake guest of 3 + 3.
     FleetCopies,
+    /// The plugin's commands with 30 and with 300 copies of a fake guest.
+    Tenfold,
     /// Reaction time for one guest while others hang, against a quiet fleet.
     FleetHanging,
     /// A guest's LoadBalancer Services, against Services of the infrastructure.
@@ -48,7 +50,7 @@ pub(crate) enum Group {
 }
 
 impl Group {
-    const ALL: [Self; 25] = [
+    const ALL: [Self; 26] = [
         Self::Autoscaling,
         Self::Baking,
         Self::BackupSave,
@@ -63,6 +65,7 @@ impl Group {
         Self::PaceMinors,
         Self::FleetCopies,
         Self::FleetHanging,
+        Self::Tenfold,
         Self::LoadBalancer,
         Self::WatchMemory,
         Self::Vip,
@@ -88,6 +91,7 @@ impl Group {
             Self::Pace(workers) => format!("pace/{workers}"),
             Self::PaceMinors => "pace/minors".to_owned(),
             Self::FleetCopies => "fleet/copies".to_owned(),
+            Self::Tenfold => "tenfold".to_owned(),
             Self::FleetHanging => "fleet/hanging".to_owned(),
             Self::BridgeReplay(order) => format!("bridge/fleet/{}", order.name()),
             Self::LoadBalancer => "services/load-balancer".to_owned(),
@@ -123,6 +127,7 @@ impl Group {
             | Self::Vip
             | Self::FleetHanging
             | Self::FleetCopies
+            | Self::Tenfold
             | Self::Baking
             | Self::HostLoss
             | Self::WatchMemory => 4,
@@ -139,6 +144,7 @@ impl Group {
             Self::Pace(_)
                 | Self::PaceMinors
                 | Self::FleetCopies
+                | Self::Tenfold
                 | Self::FleetHanging
                 | Self::BridgeFleet(_)
                 | Self::BridgeReplay(_)
@@ -167,6 +173,7 @@ impl Group {
             Self::Pace(_)
             | Self::PaceMinors
             | Self::FleetCopies
+            | Self::Tenfold
             | Self::FleetHanging
             | Self::BridgeReplay(_)
             | Self::BridgeGuest(_)

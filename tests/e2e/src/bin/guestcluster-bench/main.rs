@@ -39,7 +39,7 @@ struct Arguments {
     /// Also run this past commit, in turns with the operator.
     #[arg(long, value_name = "COMMIT")]
     against: Option<String>,
-    /// In fleet/copies, also run this binary of the operator on the same fleet.
+    /// Also run this binary on the same fleet: the operator in fleet/copies, or the plugin in tenfold.
     #[arg(long, value_name = "FILE")]
     baseline: Option<PathBuf>,
     /// The chart of a past commit.
@@ -213,6 +213,12 @@ async fn measure(arguments: &Arguments, group: Group) -> anyhow::Result<()> {
             let mut operators = vec![("copies", &*arguments.operator)];
             operators.extend(arguments.baseline.as_deref().map(|path| ("baseline", path)));
             Box::pin(fleet::copies::run(&env, &mut results, &operators)).await?;
+        }
+        Group::Tenfold => {
+            let own = std::env::current_exe()?.with_file_name("kubectl-guestcluster");
+            let mut plugins = vec![("plugin", &*own)];
+            plugins.extend(arguments.baseline.as_deref().map(|path| ("baseline", path)));
+            Box::pin(fleet::tenfold::run(&env, &mut results, &plugins)).await?;
         }
         Group::FleetHanging => fleet::hanging::run(&env, &mut results).await?,
         Group::BridgeReplay(order) => bridge::replay::run(&env, &mut results, order).await?,
