@@ -158,7 +158,7 @@ async fn usual_spellings_are_accepted_and_mistakes_are_explained() {
             apply(&api, name, spec)
                 .await
                 .unwrap_err()
-                .contains("immutable")
+                .contains("cannot be turned off: set controlPlane.encryptionAtRest: true. It can be turned on once the guest runs")
         );
     }
 }

@@ -99,6 +99,9 @@ use guestcluster_simulator::world::{ReconcileFault, World};
 /// In two-second ticks: longer than any scenario takes.
 const MAX_TICKS: u32 = 1000;
 
+/// The writes that follow each new revision.
+const RECORD: [&str; 2] = ["Annotate Secret prod-ca", "Annotate Secret prod-kubeconfig"];
+
 /// Returns a cluster with three control-plane machines and one worker.
 fn prod() -> ClusterBuilder {
     cluster("prod").control_plane(3).workers("general", 1)

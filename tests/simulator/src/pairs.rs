@@ -257,7 +257,8 @@ impl Point {
     }
 }
 
-/// Reverts the edit of a failed restore, and waits out the backoff of failed machines.
+/// Reverts the edit of a failed restore, and waits out the backoff of failed machines and the
+/// publication of an issuer's key.
 fn follow_advice(world: &mut World) {
     if matches!(
         world.requested_restore(),
@@ -267,7 +268,13 @@ fn follow_advice(world: &mut World) {
         world.step(Step::CancelRestore);
         settle(world);
     }
-    if !(world.is_ready() && world.is_up_to_date()) {
+    if !(world.is_ready() && world.is_up_to_date())
+        || world
+            .status()
+            .conditions
+            .iter()
+            .any(|own| own.reason == "Rotating")
+    {
         world.thaw();
         world.skip(SignedDuration::from_hours(1));
         settle(world);

@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 use guestcluster_api::defaults::Defaults;
 use guestcluster_api::status::GuestClusterStatus;
 use guestcluster_api::updates::{immutable_values, refused};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 pub use circumstance::{Circumstance, Origin, Run};
 pub use compare::{Findings, Intended};
@@ -45,6 +45,13 @@ impl Edit {
         let mut variants = field.variants.clone();
         for spec in variants.iter_mut().filter(|_| path == "workers[].size") {
             spec["classRef"]["name"] = "a".into();
+        }
+        // A load balancer cannot take over the host of another type.
+        if path == "controlPlane.endpoint.type" {
+            json_patch::merge(
+                &mut variants[0],
+                &json!({ "controlPlane": { "endpoint": null } }),
+            );
         }
         let [unset, first, second] = &variants;
         let unset = &without_incomplete(unset.clone(), path);

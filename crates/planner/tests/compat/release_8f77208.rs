@@ -65,9 +65,9 @@ fn the_specs_parse_whole_and_render_the_same_objects() {
     }
 }
 
-/// Both copies of the record gain that the guest binds groups, and keep all else.
+/// Both copies of the record gain one fact, and keep all else.
 #[cfg(test)]
-fn migrate_record(guest: &mut StoredGuest, settings: &Settings) {
+fn migrate_record(guest: &mut StoredGuest, settings: &Settings, key: &str, value: &Value) {
     let desired = Desired::parse(&guest.cluster, settings).unwrap();
     let previous = guest.cluster.status.as_ref().unwrap();
     let actions = plan(&desired, &guest.observed, previous, guest.now).actions;
@@ -81,16 +81,19 @@ fn migrate_record(guest: &mut StoredGuest, settings: &Settings) {
         });
         let secret = guest.observed.secrets.get_mut(name).unwrap();
         let mut record: Value = serde_json::from_str(secret.record.as_ref().unwrap()).unwrap();
-        record["groups"] = json!(true);
+        record[key] = value.clone();
         record["serial"] = json!(record["serial"].as_u64().unwrap() + 1);
         secret.record = Some(record.to_string());
-        assert_eq!(
-            json!(written),
-            json!({
-                "guestcluster.dev/immutable-spec": secret.immutable_spec,
-                "guestcluster.dev/record": secret.record,
-            })
-        );
+        let mut expected = json!({
+            "guestcluster.dev/immutable-spec": secret.immutable_spec,
+            "guestcluster.dev/record": secret.record,
+            "guestcluster.dev/revocations": secret.revocations,
+        });
+        expected
+            .as_object_mut()
+            .unwrap()
+            .retain(|_, own| !own.is_null());
+        assert_eq!(json!(written), expected);
     }
 }
 
@@ -131,11 +134,15 @@ fn an_upgrade_only_adds_to_annotations(#[values("upgraded", "shared-image")] nam
         .map(|image| (image, Some(Builder::default())))
         .collect();
     if !guest.cluster.spec.security.group_bindings.is_empty() {
-        migrate_record(&mut guest, &settings);
+        migrate_record(&mut guest, &settings, "groups", &json!(true));
     }
     migrate_user_data(&mut guest, &settings);
     // The second reconcile starts from the status that the first one wrote.
     for _ in 0..2 {
+        if let Some(revision) = &guest.cluster.status.as_ref().unwrap().revision {
+            let spec = json!(revision.spec);
+            migrate_record(&mut guest, &settings, "revision", &spec);
+        }
         let (cluster, observed) = (&guest.cluster, &guest.observed);
         let desired = Desired::parse(cluster, &settings).unwrap();
         let previous = cluster.status.as_ref().unwrap();

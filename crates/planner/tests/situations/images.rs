@@ -29,7 +29,7 @@ fn read_write_once_is_the_fallback_where_the_profile_has_no_access_mode() {
             .iter()
             .map(|disk| &disk["spec"]["storage"]["accessModes"])
             .collect();
-        assert_eq!(modes, [&expected; 2]);
+        assert_eq!(modes, [&json!(["ReadWriteOnce"]), &expected], "image, root");
     }
 }
 

@@ -72,10 +72,9 @@ fn each_storage_class_has_its_own_golden_image() {
     };
     for root in ["prod-cp-1-root", "prod-a-1-root"] {
         let root = spec(&json!(root));
-        assert_eq!(
-            spec(&root["source"]["pvc"]["name"])["storage"],
-            root["storage"]
-        );
+        let mut expected = root["storage"].clone();
+        expected["accessModes"] = json!(["ReadWriteOnce"]);
+        assert_eq!(spec(&root["source"]["pvc"]["name"])["storage"], expected);
     }
     world.delete_cluster();
     until(&mut world, |world| world.cluster().is_none());

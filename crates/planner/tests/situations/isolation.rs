@@ -89,7 +89,7 @@ fn stored_guest_gets_only_a_policy() {
 }
 
 #[test]
-fn switching_isolation_writes_only_the_policy() {
+fn switching_isolation_writes_only_the_policy_and_the_record() {
     let mut world = settled(guest(&json!({})));
     for settings in [
         json!({}),
@@ -101,6 +101,11 @@ fn switching_isolation_writes_only_the_policy() {
         let actions = world.reconcile(ReconcileFault::None).actions;
         let actions: Vec<_> = actions.iter().map(Action::id).collect();
         assert_eq!(actions, ["Apply NetworkPolicy prod-isolation"]);
+        let actions = world.reconcile(ReconcileFault::None).actions;
+        assert!(
+            actions.iter().map(Action::id).eq(super::RECORD),
+            "{actions:?}"
+        );
         assert_eq!(world.dry_run().0.actions, []);
     }
 }

@@ -175,7 +175,10 @@ fn a_guest_that_has_a_reserved_path_still_rolls_out() {
     let mut world = super::settled(prod().control_plane(1).build());
     world.edit(|cluster| {
         add_file(&mut cluster.spec, SYSCTLS);
-        cluster.status.as_mut().unwrap().revision = None;
+        let revision = cluster.status.as_mut().unwrap().revision.as_mut().unwrap();
+        let mut running = serde_json::from_str(revision.spec.as_ref().unwrap()).unwrap();
+        add_file(&mut running, SYSCTLS);
+        revision.spec = Some(serde_json::json!(running).to_string());
     });
     super::until(&mut world, |world| !world.has_node("prod-general-1"));
     world.edit(|cluster| cluster.spec.node.kubelet.max_pods = Some(64));

@@ -77,7 +77,11 @@ fn keeps_a_member_whose_replacement_would_exceed_quota() {
     let observed = world.observe();
     world.edit(|guest| guest.spec.control_plane.machine.cpu += 2);
     let (plan, status) = world.dry_run_with(&observed);
-    assert_eq!(plan.actions, []);
+    let ids = plan
+        .actions
+        .iter()
+        .map(guestcluster_planner::model::action::Action::id);
+    assert_eq!(ids.collect::<Vec<_>>(), super::RECORD);
     assert_has(
         &condition(&status, "Stalled"),
         "short of limits.cpu by 1. Raise the quota",

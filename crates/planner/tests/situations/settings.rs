@@ -212,7 +212,9 @@ fn a_missing_file_holds_up_only_its_pool() {
         .user_data_errors
         .insert("general".to_owned(), "Secret a has no key b".to_owned());
     let (plan, status) = world.dry_run_with(&observed);
-    let subjects: Vec<_> = plan.actions.iter().map(Action::subject).collect();
+    let (record, rest) = plan.actions.split_at(2);
+    assert!(record.iter().map(Action::id).eq(super::RECORD));
+    let subjects: Vec<_> = rest.iter().map(Action::subject).collect();
     assert!(
         !subjects.is_empty() && subjects.iter().all(|subject| subject.contains("other")),
         "{subjects:?}"

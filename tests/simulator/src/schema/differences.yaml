@@ -35,7 +35,7 @@
   lines: ["guest ConfigMap/default/* expected nothing"]
 
 # The old host stays in the certificates, because workers use it until they are replaced.
-- cases: [controlPlane.endpoint.host]
+- cases: [controlPlane.endpoint.host, controlPlane.endpoint.type]
   lines: ["/sans/* expected nothing"]
 
 # Scaling replaces no machine, so each keeps the probe timeouts of the size that it was created at.
@@ -67,6 +67,10 @@
 # Removing the provider withdraws its groups' access, which must not wait for a rollout.
 - cases: [oidc.clientID remove Blocked, oidc.issuerURL remove Blocked]
   lines: ["meanwhile, guest ClusterRoleBinding//guestcluster:groups:"]
+
+# The Service becomes a load balancer first, and keeps its ClusterIP for the old machines.
+- cases: [endpoint.type*Blocked]
+  lines: ["meanwhile, Service prod-api/spec/type"]
 
 # Only the mode of flannel's CNI configuration changes, which suits old machines too.
 - cases: [security.hardened*Blocked]

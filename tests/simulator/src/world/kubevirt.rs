@@ -376,11 +376,11 @@ impl World {
         let mut revision = cluster.status.iter().flat_map(|status| &status.revision);
         let is_balanced = cluster.spec.control_plane.endpoint.type_ == EndpointType::LoadBalancer
             && revision.all(|own| own.waiting.iter().all(|path| path != ENDPOINT_TYPE));
-        if self.has(Fault::NoLoadBalancer) || !is_balanced {
+        if self.has(Fault::NoLoadBalancer) {
             return;
         }
         let name = names::endpoint_service(cluster.metadata.name.as_deref().unwrap_or_default());
-        if let Some(service) = self.objects.services.get_mut(&name) {
+        if let Some(service) = self.objects.services.get_mut(&name).filter(|_| is_balanced) {
             service.load_balancer = vec!["10.79.0.1".to_owned()];
         }
         for mirror in self

@@ -17,6 +17,7 @@ const DEFAULT_ISSUER: &str = "https://kubernetes.default.svc";
 /// What the user-data gives a machine's API server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Server {
+    /// 0 if the spec has no version.
     minor: u32,
     has_key: bool,
     encrypts: bool,
@@ -91,7 +92,9 @@ impl World {
         }
         for (name, server) in &serving {
             let traces = &self.guest.traces;
-            let is_far = |(_, other): &(String, Arc<Server>)| other.minor + 1 < server.minor;
+            let is_far = |(_, other): &(String, Arc<Server>)| {
+                (1..server.minor.saturating_sub(1)).contains(&other.minor)
+            };
             let problem = if traces.has_ciphertext && !server.has_key {
                 Some("cannot read the encrypted Secrets".to_owned())
             } else if let Some(issuer) = traces
