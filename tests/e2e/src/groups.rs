@@ -119,6 +119,12 @@ pub fn all() -> Vec<Group> {
         Group::new("sites", crate::sites::scenarios)
             .installs_operator()
             .rig(|options| (options.hosts, options.fake_vms) = (4, true)),
+        Group::new("site-storage", crate::sites::storage::scenarios)
+            .installs_operator()
+            .prepare(|_, progress| {
+                guestcluster_infra::tools::ensure_snapshot_crds(progress).map(drop)
+            })
+            .timeout(90),
         Group::new("cilium", crate::cilium::scenarios)
             .installs_operator()
             .prepare(crate::cilium::prepare)

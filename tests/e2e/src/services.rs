@@ -24,7 +24,7 @@ use crate::suite::Scenario;
 use crate::wait::until;
 
 /// Namespace of both guests.
-const NAMESPACE: &str = "services";
+pub(crate) const NAMESPACE: &str = "services";
 
 /// The scenarios, in order.
 pub fn scenarios() -> Vec<Scenario> {

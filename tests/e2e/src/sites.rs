@@ -2,6 +2,7 @@
 
 mod advice;
 mod quirks;
+pub(crate) mod storage;
 
 use std::collections::BTreeMap;
 

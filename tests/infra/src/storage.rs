@@ -1,4 +1,4 @@
-//! Fake storage: three provisioners whose volumes are directories, and CDI 1.64 on top of them.
+//! Fake storage: provisioners whose volumes are directories, and CDI 1.64 on top of them.
 //!
 //! Phases, conditions, PVC rendering and admission follow CDI's source. Not modelled: scratch space,
 //! HTTP sources, worker Pods on network storage, and a clone's wait for the Pods of its source.
@@ -28,6 +28,7 @@ pub use registry::{PRIVATE_LOGIN, PRIVATE_REPOSITORY};
 pub(crate) mod block;
 mod class;
 mod import;
+mod model;
 mod profile;
 mod provisioner;
 mod pvc;

@@ -8,6 +8,8 @@ use k8s_openapi::api::storage::v1::StorageClass;
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
+use super::model::{MODELS, Model};
+
 /// The annotation of the cluster's default class.
 pub const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 /// The annotation of the class that CDI prefers to the cluster's default.
@@ -29,22 +31,53 @@ pub enum Driver {
     Lvm,
     /// Host-local directories without CSI and unknown to CDI, like local-path.
     LocalPath,
+    /// A production driver.
+    Model(&'static Model),
 }
 
 impl Driver {
+    /// Returns a model of `sites/storage.yaml`.
+    pub fn model(name: &str) -> Option<Self> {
+        MODELS.get(name).map(Self::Model)
+    }
+
     /// Builds a StorageClass for this driver.
     pub fn class(self, name: &str) -> Value {
         json!({
             "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass",
             "metadata": {"name": name},
             "provisioner": self.provisioner(),
+            "parameters": self.as_model().map(|model| &model.parameters),
             "volumeBindingMode": if self.is_host_local() { WAIT_FOR_CONSUMER } else { "Immediate" },
         })
     }
 
+    fn all() -> impl Iterator<Item = Self> {
+        let own = [Self::Network, Self::Lvm, Self::LocalPath].into_iter();
+        own.chain(MODELS.values().map(Self::Model))
+    }
+
     pub(super) fn named(provisioner: &str) -> Option<Self> {
-        let mut all = [Self::Network, Self::Lvm, Self::LocalPath].into_iter();
-        all.find(|driver| driver.provisioner() == provisioner)
+        Self::all().find(|driver| driver.provisioner() == provisioner)
+    }
+
+    /// Models of one provisioner differ in their parameters.
+    pub(super) fn of(class: &StorageClass) -> Option<Self> {
+        let has =
+            |(key, value)| class.parameters.as_ref().and_then(|all| all.get(key)) == Some(value);
+        Self::all().find(|driver| {
+            driver.provisioner() == class.provisioner
+                && driver
+                    .as_model()
+                    .is_none_or(|model| model.parameters.iter().all(has))
+        })
+    }
+
+    pub(super) const fn as_model(self) -> Option<&'static Model> {
+        match self {
+            Self::Model(model) => Some(model),
+            _ => None,
+        }
     }
 
     pub(super) fn provisioner(self) -> &'static str {
@@ -52,37 +85,51 @@ impl Driver {
             Self::Network => "disks.guestcluster.dev",
             Self::Lvm => "lvm.guestcluster.dev",
             Self::LocalPath => "guestcluster.dev/local-path",
+            Self::Model(model) => &model.provisioner,
         }
     }
 
-    pub(super) fn is_host_local(self) -> bool {
-        self != Self::Network
+    /// Returns whether a volume stays on one host.
+    pub fn is_host_local(self) -> bool {
+        self.as_model()
+            .map_or(self != Self::Network, |model| model.host_local)
     }
 
     /// CDI uses volume populators with CSI drivers only.
     pub(super) fn is_csi(self) -> bool {
-        self != Self::LocalPath
+        self.as_model()
+            .map_or(self != Self::LocalPath, |model| !model.profile.is_empty())
     }
 
-    /// Returns the supported access and volume modes, the preferred pair first.
-    pub(super) fn modes(self) -> &'static [(&'static str, &'static str)] {
+    /// Returns the access and volume modes that CDI assumes, the preferred pair first.
+    pub(super) fn modes(self) -> Vec<(&'static str, &'static str)> {
         match self {
-            Self::Network => &[
+            Self::Network => vec![
                 ("ReadWriteOnce", "Filesystem"),
                 ("ReadWriteOnce", "Block"),
                 ("ReadWriteMany", "Block"),
                 ("ReadWriteMany", "Filesystem"),
             ],
-            Self::Lvm => &[("ReadWriteOnce", "Block"), ("ReadWriteOnce", "Filesystem")],
-            Self::LocalPath => &[("ReadWriteOnce", "Filesystem")],
+            Self::Lvm => vec![("ReadWriteOnce", "Block"), ("ReadWriteOnce", "Filesystem")],
+            Self::LocalPath => vec![("ReadWriteOnce", "Filesystem")],
+            Self::Model(model) => pairs(&model.profile),
         }
     }
 
     pub(super) fn supports(self, pvc: &PersistentVolumeClaimSpec) -> bool {
         let volume = pvc.volume_mode.as_deref().unwrap_or("Filesystem");
-        let mut access = pvc.access_modes.iter().flatten();
-        access.all(|access| self.modes().contains(&(access, volume)))
+        let (mut access, mut modes) = (pvc.access_modes.iter().flatten(), self.modes());
+        if let Some(model) = self.as_model() {
+            modes.extend(pairs(&model.also_accepts));
+            modes.retain(|(access, _)| model.refuses.as_deref() != Some(access));
+        }
+        access.all(|access| modes.contains(&(access, volume)))
     }
+}
+
+fn pairs(modes: &[(String, String)]) -> Vec<(&str, &str)> {
+    let pairs = modes.iter().map(|(access, volume)| (&**access, &**volume));
+    pairs.collect()
 }
 
 /// A StorageClass of a fake driver.
@@ -98,12 +145,16 @@ impl Class {
     pub fn read(class: &StorageClass) -> Option<Self> {
         let parameters = class.parameters.as_ref();
         let seconds = |key: &str| parameters?.get(key)?.parse::<i64>().ok();
+        let driver = Driver::of(class)?;
+        let is_late = driver
+            .as_model()
+            .is_some_and(|model| model.fills_clones_later);
         Some(Self {
-            driver: Driver::named(&class.provisioner)?,
+            driver,
             waits_for_consumer: class.volume_binding_mode.as_deref() == Some(WAIT_FOR_CONSUMER),
             reclaim_policy: class.reclaim_policy.clone(),
             transfer_seconds: seconds(TRANSFER_SECONDS).unwrap_or(0),
-            clone_seconds: seconds(CLONE_SECONDS),
+            clone_seconds: seconds(CLONE_SECONDS).or(is_late.then_some(3600)),
         })
     }
 }
@@ -122,6 +173,14 @@ pub fn default_class(classes: &[Arc<StorageClass>]) -> Option<Arc<StorageClass>>
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_model_is_found_by_its_class() {
+        for driver in Driver::all() {
+            let class = serde_json::from_value(driver.class("a")).unwrap();
+            assert_eq!(Driver::of(&class), Some(driver));
+        }
+    }
 
     #[test]
     fn default_virt_class_wins() {

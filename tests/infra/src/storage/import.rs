@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{Patch, PatchParams, PostParams};
+use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::core::DynamicObject;
 use kube::runtime::controller::Action;
 use kube::{Api, Resource, ResourceExt};
@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 use super::class::{Class, default_class};
+use super::model::Readers;
 use super::provisioner::{SELECTED_NODE, create_volume, volume_name};
 use super::source::Source;
 use super::status::{SUCCEEDED, Status, running_since};
@@ -187,11 +188,22 @@ impl Import<'_> {
         let Some(class) = self.storage.class_of(pvc) else {
             return Ok(Status::waiting("Pending"));
         };
-        let is_drivers = matches!(self.source, Source::Pvc { .. } | Source::Snapshot { .. })
-            && pvc
+        let model = class.driver.as_model();
+        let is_copy = model.is_some_and(|model| model.always_copies)
+            || pvc
                 .annotations()
                 .get(CLONE_TYPE)
-                .is_none_or(|t| t != "copy");
+                .is_some_and(|t| t == "copy");
+        let is_drivers =
+            matches!(self.source, Source::Pvc { .. } | Source::Snapshot { .. }) && !is_copy;
+        if let Some(readers) = model.and_then(|model| model.shared_readers)
+            && is_copy
+            && !pvc.annotations().contains_key(POD_PHASE)
+            && !self.can_attach_source(readers).await?
+        {
+            let (scheduled, _) = self.source.phases();
+            return Ok(Status::stopped(scheduled, "Pending", "Clone Pending"));
+        }
         let Some(seconds) = class.clone_seconds.filter(|_| is_drivers) else {
             return self.fill(pvc, &class).await;
         };
@@ -205,6 +217,31 @@ impl Import<'_> {
             self.fill(pvc, &class).await?;
         }
         Ok(Status::stopped(SUCCEEDED, "Completed", "Clone complete"))
+    }
+
+    /// CDI keeps the readers of any other source on one host.
+    async fn can_attach_source(&self, readers: Readers) -> anyhow::Result<bool> {
+        let Source::Pvc { namespace, name } = &self.source else {
+            return Ok(true);
+        };
+        let source = self.storage.ctx.pvcs.find(namespace, name);
+        let is_shared = source.is_some_and(|source| {
+            pvc::is_block(&source) && json!(source.spec)["accessModes"][0] == "ReadWriteMany"
+        });
+        if !is_shared {
+            return Ok(true);
+        }
+        let client = self.storage.ctx.clients.storage.clone();
+        let volumes = Api::<DynamicObject>::all_with(client, &resource("DataVolume"));
+        let mut rivals = volumes.list(&ListParams::default()).await?.items;
+        rivals.retain(|other| {
+            other.data["spec"]["source"] == self.volume.data["spec"]["source"]
+                && other.data["status"]["phase"] != SUCCEEDED
+        });
+        let place = rivals
+            .iter()
+            .position(|other| other.uid() == self.volume.uid());
+        Ok(readers.admits(place.unwrap_or_default(), rivals.len()))
     }
 
     async fn fill(&self, pvc: &PersistentVolumeClaim, class: &Class) -> anyhow::Result<Status> {

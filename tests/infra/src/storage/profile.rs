@@ -46,7 +46,7 @@ async fn reconcile(storage: &Storage, class: &StorageClass) -> kube::Result<()> 
 
 /// Builds the profile status. Modes in the spec override those that CDI knows for the provisioner.
 pub fn status(class: &StorageClass, spec: &Value) -> Value {
-    let known = Driver::named(&class.provisioner).filter(|driver| driver.is_csi());
+    let known = Driver::of(class).filter(|driver| driver.is_csi());
     let known = known.map(|driver| {
         let set = |(access, volume): &_| json!({"accessModes": [access], "volumeMode": volume});
         driver.modes().iter().map(set).collect()

@@ -64,6 +64,7 @@ fn complete(mut spec: Value, profile: &Value) -> Result<Value, String> {
                 .as_array()
                 .is_some_and(|all| all.contains(&access))
         })
+        .or(profile["claimPropertySets"].get(0))
     };
     if mode.is_null() {
         spec["volumeMode"] = set.map_or(json!("Filesystem"), |set| set["volumeMode"].clone());

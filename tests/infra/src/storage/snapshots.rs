@@ -1,4 +1,4 @@
-//! Fake snapshot controller and CSI snapshotter for the network driver: a snapshot is a copy of the
+//! Fake snapshot controller and CSI snapshotter for network storage: a snapshot is a copy of the
 //! volume's directory. A test that needs them installs the API and runs [`take_pending`].
 //!
 //! Not modelled: VolumeSnapshotContents, finalizers and named classes. The copy is not atomic, and
@@ -16,19 +16,19 @@ use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
 
 use super::provisioner::volume_name;
-use super::{Driver, STORAGE_CLASS, import, pvc};
+use super::{Driver, import, pvc};
 use crate::context::InfraContext;
 use crate::run_dir::RunDir;
 
 const GROUP: &str = "snapshot.storage.k8s.io";
 
-/// The default VolumeSnapshotClass, for volumes of the network driver.
-pub fn class() -> Value {
+/// The default VolumeSnapshotClass of a driver.
+pub fn class(driver: Driver) -> Value {
     let annotations = json!({"snapshot.storage.kubernetes.io/is-default-class": "true"});
     json!({
         "apiVersion": format!("{GROUP}/v1"), "kind": "VolumeSnapshotClass",
-        "metadata": {"name": STORAGE_CLASS, "annotations": annotations},
-        "driver": Driver::Network.provisioner(), "deletionPolicy": "Delete",
+        "metadata": {"name": driver.provisioner(), "annotations": annotations},
+        "driver": driver.provisioner(), "deletionPolicy": "Delete",
     })
 }
 
@@ -47,10 +47,11 @@ pub async fn take_pending(client: Client, run: &RunDir, namespace: &str) -> Resu
         let class = claim["spec"]["storageClassName"]
             .as_str()
             .unwrap_or_default();
+        let driver = Driver::of(&classes.get(class).await?);
         ensure!(
-            classes.get(class).await?.provisioner == Driver::Network.provisioner()
+            driver.is_some_and(|driver| !driver.is_host_local())
                 && spec["volumeSnapshotClassName"].is_null(),
-            "{name} does not use the network driver's default VolumeSnapshotClass"
+            "{name} does not use a network driver's default VolumeSnapshotClass"
         );
         import::copy(&run.disk(&volume_name(&source)), &directory(run, snapshot)).await?;
         let status = Patch::Merge(json!({"status": {

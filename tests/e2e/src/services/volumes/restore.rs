@@ -12,7 +12,7 @@ use guestcluster_api::backup::FILE_ANNOTATION;
 use guestcluster_api::labels;
 use guestcluster_api::restore::RestorePhase;
 use guestcluster_infra::progress::Progress;
-use guestcluster_infra::storage::{CLONE_SECONDS, HOTPLUG_DIR, snapshots};
+use guestcluster_infra::storage::{CLONE_SECONDS, Driver as Storage, HOTPLUG_DIR, snapshots};
 use guestcluster_infra::tools::ensure_snapshot_crds;
 use kube::ResourceExt;
 use kube::api::ListParams;
@@ -32,7 +32,6 @@ const TIMEOUT: Duration = Duration::from_secs(240);
 const CLAIM: &str = "data";
 /// No clone that is left to this storage is filled before a scenario ends.
 const SLOW_CLONES: &str = "slow-clones";
-const BACKUP: &str = "with-volumes";
 /// Prints the name and checksum of every file.
 const CHECKSUMS: &str = "find . -type f | sort | xargs sha256sum";
 
@@ -46,6 +45,14 @@ pub fn scenarios() -> Vec<Scenario> {
 
 /// The operator looks for the snapshot API when it starts.
 pub(crate) async fn install_with_snapshots(env: &TestEnv) -> Result<()> {
+    let mut class = Storage::Network.class(SLOW_CLONES);
+    class["parameters"] = json!({ CLONE_SECONDS: "3600" });
+    apply(env, &class).await?;
+    install_for(env, &[(SLOW_CLONES, Storage::Network)]).await
+}
+
+/// Installs the snapshot API, and the chart with volumes on these StorageClasses.
+pub(crate) async fn install_for(env: &TestEnv, classes: &[(&str, Storage)]) -> Result<()> {
     let crds = ensure_snapshot_crds(&Progress::detect())?;
     for plural in ["classes", "contents", "s"] {
         let file = crds.join(format!(
@@ -56,13 +63,17 @@ pub(crate) async fn install_with_snapshots(env: &TestEnv) -> Result<()> {
     }
     until("the snapshot API is served", TIMEOUT, || async {
         kubectl(env, "get volumesnapshots").await?;
-        apply(env, &snapshots::class()).await.map(Some)
+        for (_, driver) in classes {
+            apply(env, &snapshots::class(*driver)).await?;
+        }
+        Ok(Some(()))
     })
     .await?;
-    let mut class = guestcluster_infra::storage::Driver::Network.class(SLOW_CLONES);
-    class["parameters"] = json!({ CLONE_SECONDS: "3600" });
-    apply(env, &class).await?;
-    let allow = format!("--set=volumes.allowedStorageClasses={{{SLOW_CLONES}}}");
+    let names: Vec<_> = classes.iter().map(|(name, _)| *name).collect();
+    let allow = format!(
+        "--set=volumes.allowedStorageClasses={{{}}}",
+        names.join(",")
+    );
     install::install_chart(env, &install::chart(env), &[&allow]).await
 }
 
@@ -73,7 +84,14 @@ async fn files_come_back(env: &TestEnv) -> Result<()> {
         .apply(1, &json!({ "controlPlane": { "replicas": 1 } }))
         .await?;
     cluster.wait_until_healthy(1, 1).await?;
-    provision(cluster, Some(SLOW_CLONES)).await?;
+    restore_files(cluster, SLOW_CLONES).await?;
+    cluster.delete().await
+}
+
+/// Takes a guest of 1 + 1 through a restore of a volume of this StorageClass.
+pub(crate) async fn restore_files(cluster: &Cluster<'_>, class: &str) -> Result<()> {
+    let env = cluster.env;
+    provision(cluster, Some(class)).await?;
     let write = "echo old >changed && mkdir dir && head -c 4194304 /dev/urandom >dir/deleted";
     let before = run(cluster, &format!("{write} && {CHECKSUMS}")).await?;
     ensure!(before.lines().count() == 2, "the volume holds {before}");
@@ -84,7 +102,7 @@ async fn files_come_back(env: &TestEnv) -> Result<()> {
     ensure!(changed != before, "the changes did not reach the volume");
     guest_kubectl(cluster, &format!("delete pvc {CLAIM}"), "").await?;
 
-    let flags = ["--backup", BACKUP, "--volumes"];
+    let flags = ["--backup", &backup_name(cluster), "--volumes"];
     with_snapshotter(env, restore::restore(cluster, &flags)).await?;
     ensure_backups(cluster).await?;
     restore::wait_for_phase(cluster, &[RestorePhase::Completed]).await?;
@@ -102,8 +120,7 @@ async fn files_come_back(env: &TestEnv) -> Result<()> {
         ensure!(left.is_empty(), "{left}");
         Ok(Some(()))
     })
-    .await?;
-    cluster.delete().await
+    .await
 }
 
 /// Attaches a DataVolume to the worker, and returns its path there.
@@ -151,12 +168,16 @@ async fn provision(cluster: &Cluster<'_>, class: Option<&str>) -> Result<String>
     Ok(volume)
 }
 
+fn backup_name(cluster: &Cluster<'_>) -> String {
+    format!("{}-with-volumes", cluster.name)
+}
+
 async fn back_up(cluster: &Cluster<'_>) -> Result<()> {
     let mut policy = storage::pvc(cluster).await?;
     policy["volumeSnapshots"] = json!(true);
     cluster.edit(&json!({ "backup": policy })).await?;
     cluster.settle().await?;
-    let backup = with_snapshotter(cluster.env, storage::take(cluster, BACKUP)).await;
+    let backup = with_snapshotter(cluster.env, storage::take(cluster, &backup_name(cluster))).await;
     let volumes = json!(backup?.status.and_then(|status| status.volumes));
     ensure!(volumes == json!({ "total": 1, "ready": 1 }), "{volumes}");
     Ok(())
@@ -166,14 +187,18 @@ async fn back_up(cluster: &Cluster<'_>) -> Result<()> {
 async fn ensure_backups(cluster: &Cluster<'_>) -> Result<()> {
     let api = schedule::api(cluster);
     let all = api.list(&ListParams::default()).await?;
-    let saved = all
-        .iter()
-        .find(|one| one.name_any().starts_with("files-before-restore-"));
+    let saved = all.iter().find(|one| {
+        one.name_any()
+            .starts_with(&format!("{}-before-restore-", cluster.name))
+    });
     let volumes = json!(saved.context("the restore took no backup")?.status)["volumes"].take();
     ensure!(volumes == json!({ "total": 1, "ready": 1 }), "{volumes}");
-    let restored = api.get(BACKUP).await?;
+    let restored = api.get(&backup_name(cluster)).await?;
     let file = restored.annotations().get(FILE_ANNOTATION);
-    ensure!(file.is_some_and(|file| file.contains(BACKUP)), "{file:?}");
+    ensure!(
+        file.is_some_and(|file| file.contains(&backup_name(cluster))),
+        "{file:?}"
+    );
     Ok(())
 }
 
