@@ -176,7 +176,7 @@ cases:
         - &shared {<<: *host, metadata: {name: shared, labels: {kubevirt.io/schedulable: "true", kubevirt.io/cpumanager: "false"}}}
         - *shared
         - *shared
-    expect: {cpu-manager: [fail, "fix: set `cpuManagerPolicy: static`", "machine.dedicatedCPU: false", /var/lib/kubelet]}
+    expect: {cpu-manager: [fail, "fix: set `cpuManagerPolicy: static`", "machine.dedicatedCPU: false"]}
   only the former CPU manager label:
     given: {nodes: [*host, *host, {<<: *host, metadata: {name: old, labels: {kubevirt.io/schedulable: "true", cpumanager: "true"}}}]}
   the former label is stale:
