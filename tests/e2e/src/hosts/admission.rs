@@ -187,6 +187,8 @@ pub async fn admission_exempts_existing_vms(env: &TestEnv) -> anyhow::Result<()>
         json!({ "metadata": { "finalizers": ["example.com/wait"], "labels": { "a": "b" } } });
     patch(env, &finalizer, false).await?;
     patch(env, &json!({ "spec": { "runStrategy": "Manual" } }), false).await?;
+    let consent = json!({ "metadata": { "annotations": { labels::ALLOW_DATA_LOSS: "true" } } });
+    patch(env, &consent, false).await?;
     let delete = ["-n", LEGACY_NAMESPACE, "delete", "vm", "t-cp-1"];
     env.kubectl(&[&delete[..], &["--wait=false"]].concat())
         .await?;
