@@ -60,8 +60,12 @@ fn dispatch(
             etcd.leader.ok_or(TIMED_OUT)?;
             Ok(Some(members(etcd)))
         }
-        // A backup reads a missing key, to wait until the member has caught up.
-        "/v3/kv/range" => etcd.leader.map(|_| Some(json!({}))).ok_or(TIMED_OUT),
+        // A backup reads a missing key, to wait until the member has caught up. No key is stored,
+        // so nothing is left to compact.
+        "/v3/kv/range" | "/v3/kv/compaction" => {
+            etcd.leader.map(|_| Some(json!({}))).ok_or(TIMED_OUT)
+        }
+        "/v3/maintenance/defragment" => Ok(Some(json!({}))),
         "/v3/cluster/member/add" => {
             let url = body["peerURLs"][0].as_str().unwrap_or_default();
             let member = Member {
