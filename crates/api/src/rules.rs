@@ -305,12 +305,17 @@ fn node_text(parent: &str) -> String {
 /// Limits the only fields that can fill an object, which etcd limits to 1.5 MiB with its status.
 pub(crate) fn node_sizes(schema: &mut Schema) {
     let [common, control_plane, pool] = ["self", "self.controlPlane", "w"].map(node_text);
-    no_excess(
+    let excess =
+        format!("{common} + {control_plane} + self.workers.map(w, {pool}).sum() - 1048576");
+    let message = "the files, commands, CAs and keys of all machines must not exceed 1 MiB, so that status fits: \
+                   move large files to a ConfigMap and use configMapKeyRef";
+    // A stored guest with more must be able to return, from a backup or after an orphaning.
+    on_create(
         schema,
-        &format!("{common} + {control_plane} + self.workers.map(w, {pool}).sum() - 1048576"),
-        "the files, commands, CAs and keys of all machines must not exceed 1 MiB, so that status fits: \
-         move large files to a ConfigMap and use configMapKeyRef",
+        &format!("has(self.restore) || self.paused || ({excess}) <= 0"),
+        &format!("{message}. To take back a guest that has more, create it with paused: true"),
     );
+    no_more_excess(schema, &excess, message);
     // Every reconcile hashes the common text once for each pool.
     rule(
         schema,
@@ -323,11 +328,19 @@ pub(crate) fn node_sizes(schema: &mut Schema) {
 /// Rejects a positive `excess`, but lets a stored object keep or reduce the one it has. This takes two
 /// rules, because the API server cannot estimate the cost of iterating over an optional `oldSelf`.
 fn no_excess(schema: &mut Schema, excess: &str, message: &str) {
-    let on_create = format!("oldSelf.hasValue() || ({excess}) <= 0");
+    on_create(schema, &format!("({excess}) <= 0"), message);
+    no_more_excess(schema, excess, message);
+}
+
+fn on_create(schema: &mut Schema, expression: &str, message: &str) {
+    let rule = format!("oldSelf.hasValue() || {expression}");
     push(
         schema,
-        json!({ "rule": on_create, "message": message, "optionalOldSelf": true }),
+        json!({ "rule": rule, "message": message, "optionalOldSelf": true }),
     );
+}
+
+fn no_more_excess(schema: &mut Schema, excess: &str, message: &str) {
     let before = excess.replace("self.", "oldSelf.");
     rule(
         schema,

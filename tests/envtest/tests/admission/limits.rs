@@ -67,3 +67,31 @@ async fn largest_spec_leaves_room_for_status() {
     let path = format!("{GUESTS}/a/status");
     admin.send("PATCH", &path, &status).await.unwrap();
 }
+
+#[tokio::test]
+#[ignore = "needs tools"]
+async fn a_stored_guest_above_the_size_limit_can_return() {
+    let cluster = Cluster::start(&[]).await;
+    cluster.install(&crd().to_string()).await;
+    let admin = cluster.admin();
+    let node = json!({ "files": [{ "path": "/a", "content": "a".repeat(550 << 10) }] });
+    let s3 = json!({ "endpoint": "https://s3.example", "bucket": "my_backups", "credentialsSecret": "s3" });
+    let restore = json!({ "id": 1, "machine": "b-cp-1" });
+    for (name, field, value) in [("a", "paused", json!(true)), ("b", "restore", restore)] {
+        let mut spec = json!({ "node": node, "controlPlane": { "node": node }, "backup": { "destination": { "s3": s3 } } });
+        spec[field] = value;
+        admin
+            .send("POST", GUESTS, &guest(name, &spec))
+            .await
+            .unwrap();
+    }
+    let path = format!("{GUESTS}/a");
+    let resume = json!({ "spec": { "paused": false } });
+    admin.send("PATCH", &path, &resume).await.unwrap();
+    let more = json!({ "spec": { "node": { "preKubeadmCommands": ["true"] } } });
+    assert_response(
+        admin.send("PATCH", &path, &more).await,
+        "so that status fits",
+        &more,
+    );
+}
