@@ -13,9 +13,7 @@ use super::{cluster_labels, machine_labels, object};
 use crate::model::action::{Kind, Object};
 use crate::model::desired::{Desired, Pool};
 use crate::model::observed::Infra;
-
-/// Marks a DataVolume that no VM waits for: an image.
-pub(super) const BIND_NOW: &str = "cdi.kubevirt.io/storage.bind.immediate.requested";
+use crate::model::volumes::BIND_NOW;
 
 /// Renders all disks of a machine, root disk first.
 pub fn machine_disks(desired: &Desired, pool: &Pool, machine: &str) -> Vec<Object> {

@@ -11,11 +11,12 @@ use guestcluster_capacity::Quantity;
 use serde_json::{Value, json};
 
 use super::canonical;
-use super::disk::{BIND_NOW, data_volume};
+use super::disk::data_volume;
 use crate::model::action::Object;
 use crate::model::baking;
 use crate::model::desired::{Desired, Pool};
 use crate::model::digest::digest;
+use crate::model::volumes::BIND_NOW;
 
 /// Returns the source PVC if it is in the guest's namespace. It is cloned without a golden image.
 pub(crate) fn local_pvc<'a>(desired: &Desired, image: &'a Image) -> Option<&'a str> {

@@ -100,6 +100,8 @@ impl CsiSettings {
     }
 }
 
+/// CDI's annotation for a DataVolume that no VM waits for, such as an image.
+pub const BIND_NOW: &str = "cdi.kubevirt.io/storage.bind.immediate.requested";
 /// CDI's annotation for how a DataVolume is cloned. Only with [`FULL_COPY`] does `Succeeded` mean that
 /// the source may go: storage such as Longhorn binds its own clones at once, and fills them later.
 pub const CLONE_TYPE: &str = "cdi.kubevirt.io/cloneType";

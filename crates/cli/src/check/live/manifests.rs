@@ -9,7 +9,7 @@ use guestcluster_planner::manifests::{network_data, source_in};
 use guestcluster_planner::model::baking::BakeSettings;
 use guestcluster_planner::model::site::load_balancing::request_early_address;
 use guestcluster_planner::model::site::storage::needs_copies;
-use guestcluster_planner::model::volumes::{CLONE_TYPE, FULL_COPY};
+use guestcluster_planner::model::volumes::{BIND_NOW, CLONE_TYPE, FULL_COPY};
 use serde_json::{Value, json};
 
 use super::LiveOptions;
@@ -24,7 +24,6 @@ pub const SERVICE: TypeName<'_> = ("v1", "Service");
 pub const ROLE: &str = "guestcluster.dev/check";
 /// `probe.sh` serves this port and the next.
 const PORT: u16 = 8080;
-const BIND_NOW: &str = "cdi.kubevirt.io/storage.bind.immediate.requested";
 
 /// What the operator would make of the cluster and its chart values.
 #[derive(Clone, Default)]

@@ -22,7 +22,7 @@ use crate::model::action::{Action, Kind, Object, RestoreAction};
 use crate::model::digest::digest;
 use crate::model::observed::Disk;
 use crate::model::volumes::snapshots::{NOT_SERVED, Snapshot};
-use crate::model::volumes::{CLONE_TYPE, FULL_COPY, ReclaimPolicy};
+use crate::model::volumes::{BIND_NOW, CLONE_TYPE, FULL_COPY, ReclaimPolicy};
 
 /// The limit of `status.restore.volumes`.
 const MAX_VOLUMES: usize = 1000;
@@ -320,7 +320,7 @@ impl<'a> Restore<'a> {
                 "name": name, "namespace": identity.namespace,
                 "labels": { labels::CLUSTER: identity.name, labels::DISK: purpose },
                 "annotations": {
-                    "cdi.kubevirt.io/storage.bind.immediate.requested": "true", CLONE_TYPE: FULL_COPY,
+                    BIND_NOW: "true", CLONE_TYPE: FULL_COPY,
                 },
             },
             "spec": { "source": { source_kind: { "name": source, "namespace": identity.namespace } } },
