@@ -1,5 +1,6 @@
 //! Creates and deletes the VolumeSnapshots of backups.
 
+use futures::{StreamExt, TryStreamExt, stream};
 use guestcluster_api::backup::{BackupPhase, GuestClusterBackup};
 use guestcluster_api::labels;
 use guestcluster_external_apis::snapshot::{VolumeSnapshot, VolumeSnapshotClass};
@@ -20,6 +21,7 @@ use crate::error::Error;
 use crate::infra_api::claims::claim_like;
 
 const PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
+const PARALLEL_READS: usize = 8;
 
 impl Reconcile<'_> {
     /// Describes the guest's volumes, if a backup is about to begin.
@@ -64,8 +66,11 @@ impl Reconcile<'_> {
             .writer
             .with_timeout("list VolumeSnapshotClasses".to_owned(), api.list(&params));
         let classes = classes.await?;
-        for volume in volumes {
-            let claim: Option<PersistentVolumeClaim> = self.read(volume).await?;
+        let reads = volumes
+            .iter()
+            .map(|volume| self.read::<PersistentVolumeClaim>(volume));
+        let mut claims = stream::iter(reads.collect::<Vec<_>>()).buffered(PARALLEL_READS);
+        while let Some(claim) = claims.try_next().await? {
             let driver = claim
                 .as_ref()
                 .and_then(|own| own.annotations().get(PROVISIONER));

@@ -81,12 +81,19 @@ pub fn next_step<'a>(
             let volumes = with_data(volumes);
             let total = count(volumes.len());
             step.status.volumes.as_mut()?.total = Some(total);
-            match obstacle(input, status, snapshots.is_some()).filter(|_| total > 0) {
-                Some(cause) => step.fail(cause),
-                None => step.snapshots.extend(volumes.into_iter().map(|volume| {
+            if let Some(cause) = obstacle(input, status, snapshots.is_some()).filter(|_| total > 0)
+            {
+                step.fail(cause);
+            } else {
+                // An attempt that failed midway has taken some.
+                let is_new = |volume: &&String| {
+                    snapshots.is_none_or(|all| !all.contains_key(&name(file, volume)))
+                };
+                let new = volumes.into_iter().filter(is_new).map(|volume| {
                     let manifest = manifest(&backup.spec.cluster_name, file, volume, total);
                     (volume.clone(), manifest)
-                })),
+                });
+                step.snapshots.extend(new);
             }
         }
         (step.status != *status).then_some(step)
@@ -130,12 +137,16 @@ fn describe(before: &VolumeSnapshots, found: &[(&String, &Snapshot)]) -> VolumeS
     after
 }
 
+fn name(file: &str, volume: &str) -> String {
+    format!("backup-{}.{volume}", key(file))
+}
+
 fn manifest(cluster: &str, file: &str, volume: &str, total: u32) -> Value {
     let (kind, key) = (Kind::VolumeSnapshot, key(file));
     json!({
         "apiVersion": kind.api_version(), "kind": kind.name(),
         "metadata": {
-            "name": format!("backup-{key}.{volume}"),
+            "name": name(file, volume),
             "labels": {
                 labels::CLUSTER: cluster, labels::DISK: labels::DISK_BACKUP, labels::BACKUP_FILE: key,
             },

@@ -40,8 +40,11 @@ fn run(site: &mut Site, mut snapshots: Option<&mut Snapshots>) -> Value {
         let Some(step) = backup::volumes::next_step(&input, &volumes, snapshots.as_deref()) else {
             return json!(site.backups[0].status.as_ref().unwrap().volumes);
         };
-        for (volume, manifest) in step.snapshots {
-            let snapshot = snapshots.as_mut().unwrap().entry(volume).or_default();
+        for manifest in step.snapshots.into_values() {
+            let name = from_value(manifest["metadata"]["name"].clone()).unwrap();
+            let all = snapshots.as_mut().unwrap();
+            assert!(!all.contains_key(&name), "{name} is taken again");
+            let snapshot = all.entry(name).or_default();
             snapshot.backup =
                 from_value(manifest["metadata"]["labels"][BACKUP_FILE].clone()).unwrap();
         }
@@ -65,7 +68,7 @@ fn takes_each_snapshot_once_and_reports_its_loss() {
         json!({ "total": 2, "ready": 2 })
     );
     assert_eq!(site.state().reason, Reason::BackupVerified);
-    snapshots.remove("a");
+    snapshots.pop_first();
     assert_eq!(run(&mut site, None)["ready"], 2, "unknown is not absent");
     assert_eq!(run(&mut site, Some(&mut snapshots))["ready"], 1);
     assert_eq!(site.state().reason, Reason::BackupFailed);
@@ -74,6 +77,15 @@ fn takes_each_snapshot_once_and_reports_its_loss() {
             .message
             .ends_with("only 1 of 2 VolumeSnapshots exist")
     );
+}
+
+#[test]
+fn an_attempt_that_failed_midway_is_continued() {
+    let mut snapshots = Snapshots::new();
+    run(&mut backed_up(), Some(&mut snapshots));
+    snapshots.pop_last();
+    assert_eq!(run(&mut backed_up(), Some(&mut snapshots))["total"], 2);
+    assert_eq!(snapshots.len(), 2);
 }
 
 #[rstest]
