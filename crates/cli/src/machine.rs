@@ -88,16 +88,20 @@ fn spent(cluster: &ResolvedGuest, request: Request) -> Value {
     spent.map(|(key, _)| (key.clone(), Value::Null)).collect()
 }
 
-fn warning(
-    cluster: &ResolvedGuest,
-    request: Request,
-    machine: &MachineStatus,
-) -> Option<&'static str> {
+fn warning(cluster: &ResolvedGuest, request: Request, machine: &MachineStatus) -> Option<String> {
     if request == Request::Replace {
-        return Some("is drained and deleted, with all its disks");
+        return Some(loss(machine));
     }
-    (machine.etcd_member.is_some() && cluster.running.control_plane.replicas == 1)
-        .then_some("is the only control-plane machine, so the API is down until it is back")
+    (machine.etcd_member.is_some() && cluster.running.control_plane.replicas == 1).then(|| {
+        "is the only control-plane machine, so the API is down until it is back".to_owned()
+    })
+}
+
+fn loss(machine: &MachineStatus) -> String {
+    match &machine.local_claim {
+        Some(claim) => format!("is drained and deleted, so the PVC {claim} loses its local volume"),
+        None => "is drained and deleted, with all its disks".to_owned(),
+    }
 }
 
 fn progress(cluster: &ResolvedGuest, name: &str, is_spent: bool) -> (String, bool) {
@@ -121,5 +125,19 @@ fn progress(cluster: &ResolvedGuest, name: &str, is_spent: bool) -> (String, boo
                 false,
             )
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replacement_names_the_pvc_that_it_gives_up() {
+        let machine = MachineStatus {
+            local_claim: Some("shop/data".to_owned()),
+            ..MachineStatus::default()
+        };
+        assert!(loss(&machine).contains("PVC shop/data loses"));
     }
 }
