@@ -352,7 +352,8 @@ fn fetch_page(project: &Project, infra: &Infra) -> Result<()> {
         process::output(kubectl_in_guest(infra).args(["get", "service/hello", "-o", ADDRESS]))?;
     let url = format!("http://{}/", address.trim());
     println!("\n$ curl {url}");
-    let flags = "--silent --show-error --fail --noproxy * --max-time 5 --retry 30 --retry-delay 1 --retry-all-errors";
+    let flags =
+        "--silent --fail --noproxy * --max-time 5 --retry 30 --retry-delay 1 --retry-all-errors";
     let page = process::output(infra.command("curl").args(flags.split(' ')).arg(url))?;
     println!("{}", page.trim());
     Ok(())

@@ -28,7 +28,7 @@ const CHECKSUMS: &str = "SHA256SUMS";
 const SBOM: &str = "sbom.cdx.json";
 
 /// Writes the operator's OCI image archive, the chart package, install.yaml, the kubectl plugin, an
-/// SBOM and their checksums, and names the stale test jobs. Needs no container engine.
+/// SBOM and their checksums, and counts the stale test jobs. Needs no container engine.
 #[derive(Args)]
 pub struct Options {
     /// Where you will push the image; the chart and install.yaml refer to it. The default tag is the

@@ -1,6 +1,5 @@
 //! Finds the jobs that have not passed on the current code, and runs those that have waited longest.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -145,22 +144,18 @@ fn print(queue: &[Stale]) {
             println!("         needs --retry or --job, because it {held}");
         }
     }
-    println!("stale jobs: {}", queue.len());
+    let minutes: u32 = queue.iter().map(|stale| stale.minutes).sum();
+    println!("stale jobs: {}, of about {minutes} min", queue.len());
 }
 
-/// Names the stale jobs on stderr. Never fails: a source archive has no history.
+/// Counts the stale jobs on stderr. Never fails: a source archive has no history.
 pub fn warn(project: &Project) {
-    let queue = observe(project, HEAD)
-        .inspect_err(|error| eprintln!("cannot list the stale test jobs: {error:#}"));
-    let mut by_cause = BTreeMap::<_, Vec<_>>::new();
-    for stale in queue.unwrap_or_default() {
-        by_cause.entry(stale.cause).or_default().push(stale.job);
-    }
-    for (cause, jobs) in by_cause {
-        process::announce(&format!(
-            "stale test jobs, which {cause}: {}",
-            jobs.join(", ")
-        ));
+    match observe(project, HEAD).map(|queue| queue.len()) {
+        Ok(0) => {}
+        Ok(count) => process::announce(&format!(
+            "stale test jobs: {count}; `cargo xtask test --stale --list` names them"
+        )),
+        Err(error) => eprintln!("cannot list the stale test jobs: {error:#}"),
     }
 }
 
