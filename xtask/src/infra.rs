@@ -53,7 +53,7 @@ enum Task {
         #[arg(long, conflicts_with = "kubevirt", value_parser = guestcluster_infra::sites::Site::names())]
         site: Option<String>,
         /// Fake the machines: VMIs report Running once scheduled, without booting.
-        #[arg(long, alias = "paper")]
+        #[arg(long)]
         fake_vms: bool,
         /// Make each machine wait 15 s for its disk and 40 s to boot, as on real hardware.
         #[arg(long, conflicts_with_all = ["fake_vms", "kubevirt"])]

@@ -4,26 +4,6 @@
 
 use crate::suite::Group;
 
-/// Former names of groups, which are still accepted.
-const ALIASES: [(&str, &str); 6] = [
-    ("layers", "hosts"),
-    ("life", "lifecycle"),
-    ("moves", "live-migration"),
-    ("site", "infrastructure"),
-    ("truth", "fake-conformance"),
-    ("vm", "kubevirt"),
-];
-
-/// Replaces a former group name in GROUP or GROUP/SCENARIO.
-pub(crate) fn current_name(name: &str) -> String {
-    let group = name.split('/').next().unwrap_or(name);
-    let alias = ALIASES.iter().find(|(former, _)| *former == group);
-    alias.map_or_else(
-        || name.to_owned(),
-        |(former, current)| name.replacen(former, current, 1),
-    )
-}
-
 /// Every group.
 #[allow(clippy::too_many_lines, reason = "a table")]
 pub fn all() -> Vec<Group> {

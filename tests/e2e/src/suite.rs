@@ -177,11 +177,7 @@ const FULL_TIMEOUT: Duration = Duration::from_mins(20);
 /// groups. A long scenario is selected only by `full` or by its own name.
 pub fn select(names: &[String], full: bool) -> anyhow::Result<Vec<Group>> {
     let mut groups = crate::groups::all();
-    let names: Vec<String> = names
-        .iter()
-        .map(|name| crate::groups::current_name(name))
-        .collect();
-    for name in &names {
+    for name in names {
         let is_known =
             |group: &Group| group.name == name || group.names().any(|known| known == *name);
         anyhow::ensure!(
@@ -332,13 +328,6 @@ mod tests {
         assert!(needs("lifecycle"));
         assert!(!needs("lifecycle/scale_up"));
         assert!(!needs("guest"));
-    }
-
-    #[test]
-    fn accepts_former_names() {
-        for (former, current) in [("layers", "hosts"), ("life/scale_up", "lifecycle")] {
-            assert_eq!(select(&[former.to_owned()], true).unwrap()[0].name, current);
-        }
     }
 
     #[test]

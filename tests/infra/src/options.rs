@@ -51,7 +51,6 @@ pub struct RunnerOptions {
     #[serde(default)]
     pub extra_fake_hosts: u8,
     /// Use fake VMs: VMIs become Running without booting anything.
-    #[serde(alias = "paper")]
     pub fake_vms: bool,
     /// Delays of each machine.
     #[serde(default)]
