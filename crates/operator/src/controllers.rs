@@ -2,7 +2,7 @@
 //!
 //! No controller imports another. Each gets only the clients and caches that it needs.
 
-pub(crate) mod addons;
+pub mod addons;
 pub mod backup;
 pub(crate) mod baking;
 pub mod capi;

@@ -66,6 +66,7 @@ const STEPS: &[(Option<Activity>, Step)] = &[
     (Some(Activity::Hibernation), hibernation::decide::step),
     (Some(Activity::AddonSync), addons::step),
     (Some(Activity::AddonSync), addons::kube_proxy::step),
+    (Some(Activity::AddonSync), security::pod_security::step),
     (Some(Activity::Provisioning), join::step),
     (Some(Activity::Provisioning), boot_record::step),
     (Some(Activity::Routing), disruption::lost_address::step),

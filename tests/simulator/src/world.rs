@@ -157,6 +157,8 @@ pub struct World {
     issuer: Option<Arc<ConfigMap>>,
     /// The Pods that Pod Security would refuse.
     pub refused_pods: Vec<String>,
+    /// The guest has workloads without Pods, and their check is not prepared.
+    pub lacks_check_label: bool,
     controllers: controllers::Controllers,
     kubelets: kubelets::Kubelets,
     restores: restore::Restores,
@@ -222,6 +224,7 @@ impl World {
             has_kube_proxy: false,
             issuer: None,
             refused_pods: Vec::new(),
+            lacks_check_label: false,
             controllers: controllers::Controllers::default(),
             kubelets: kubelets::Kubelets::default(),
             restores: restore::Restores::default(),

@@ -22,7 +22,7 @@ use crate::handoff::addons::{AddonSyncs, Guest};
 use crate::infra_api::InfraApi;
 use crate::timing::STALL_TIMEOUT;
 use crate::writes::leader::Leader;
-use client::ObjectClient;
+pub use client::ObjectClient;
 
 /// Neither the sources nor the applied objects are watched.
 const SYNC_INTERVAL: Duration = Duration::from_secs(60);

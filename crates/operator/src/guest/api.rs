@@ -20,9 +20,13 @@ pub(crate) mod list;
 mod mtu;
 mod node_update;
 mod nodes;
+mod pod_security;
 mod returning_pods;
+mod rewrite;
 mod slim;
 mod standalone_pods;
+#[cfg(test)]
+mod tenfold_tests;
 mod unready_pods;
 mod upgrade;
 
@@ -51,7 +55,6 @@ use serde_json::{Value, json};
 use crate::error::Error;
 use crate::guest::client_cache::{ClientCache, ClientKey};
 use crate::secrets::body::secret_body;
-pub(crate) use credentials::NextPage;
 pub use drain::DrainPreview;
 use list::{Lister, with_probe_timeout};
 pub use nodes::NodeFilter;
@@ -126,7 +129,7 @@ impl GuestApi<'_> {
     }
 
     /// Reads the state needed to drain Nodes.
-    pub(crate) async fn probe_drains(&self, filter: &NodeFilter) -> Result<Drains, Error> {
+    pub async fn probe_drains(&self, filter: &NodeFilter) -> Result<Drains, Error> {
         with_probe_timeout(Box::pin(self.read_drains(filter))).await
     }
 
@@ -237,7 +240,7 @@ impl GuestApi<'_> {
                 .filter_map(|token| own_token(token, known));
             Ok((own.collect(), page.metadata))
         };
-        let mut lister = Lister::new(self.calls, known.len());
+        let lister = Lister::new(self.calls, known.len());
         let tokens = lister.list_all(
             "list bootstrap tokens",
             params.limit(TOKEN_PAGE_SIZE),

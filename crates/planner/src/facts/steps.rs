@@ -148,7 +148,7 @@ fn refused_pods(context: &Context<'_>) -> Option<Blocker> {
     let unknown = |cause: &str| {
         Some(Blocker::wait(
             Reason::Outdated,
-            format!("Hardening waits for Pod Security to check the guest's Pods{cause}"),
+            format!("Hardening waits for Pod Security to check the guest's workloads{cause}"),
         ))
     };
     let refused = match &context.observed.security.refused_pods {
@@ -159,7 +159,7 @@ fn refused_pods(context: &Context<'_>) -> Option<Blocker> {
     let listed = refused.chunks(MAX_LISTED).next()?;
     let more = Some(refused.len() - listed.len()).filter(|more| *more > 0);
     let message = format!(
-        "Hardening would refuse these Pods: {}{}. Change them, or give their namespaces the label \
+        "Hardening would refuse these workloads: {}{}. Change them, or give their namespaces the label \
          pod-security.kubernetes.io/enforce=privileged",
         listed.join("; "),
         more.map_or_default(|more| format!("; and {more} more"))

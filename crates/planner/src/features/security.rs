@@ -3,3 +3,4 @@
 pub(crate) mod approval;
 pub(crate) mod condition;
 pub(crate) mod issuer;
+pub(crate) mod pod_security;

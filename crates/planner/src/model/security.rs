@@ -14,6 +14,9 @@ pub const GROUP_BINDINGS: &str = "builtin.group-bindings";
 /// Name of the add-on that enforces NetworkPolicies.
 pub(crate) const POLICY_ENGINE: &str = "builtin.network-policies";
 
+/// The guest's namespace in which dry runs ask Pod Security about workloads. No Pod runs there.
+pub const CHECK_NAMESPACE: &str = "kube-node-lease";
+
 /// An add-on that is being removed has no revision.
 pub(crate) fn has_policy_engine(status: &GuestClusterStatus) -> bool {
     let mut addons = status.addons.iter();
@@ -30,8 +33,10 @@ pub struct SecurityState {
     pub requests_error: Option<String>,
     /// Whether the guest has NetworkPolicies.
     pub has_policies: Option<bool>,
-    /// While hardening waits: the running Pods that Pod Security would refuse, as the guest names them.
+    /// While hardening waits: the Pods and idle workloads that Pod Security would refuse.
     pub refused_pods: Option<Result<Vec<String>, String>>,
+    /// That check waits for [`SecurityAction::LabelCheckNamespace`].
+    pub awaits_label: bool,
     /// The PEM certificates of the trusted Kubernetes CAs.
     pub ca_bundle: Option<String>,
     /// The trusted service account keys, as JSON Web Keys.
@@ -68,6 +73,8 @@ pub enum SecurityAction {
     Deny(CertificateRequest, String),
     /// Apply the issuer's ConfigMap.
     PublishIssuer(Value),
+    /// Have Pod Security warn of violations in [`CHECK_NAMESPACE`].
+    LabelCheckNamespace,
 }
 
 impl SecurityAction {
@@ -76,6 +83,7 @@ impl SecurityAction {
             Self::Approve(_) => "ApproveCertificate",
             Self::Deny(..) => "DenyCertificate",
             Self::PublishIssuer(_) => "PublishIssuer",
+            Self::LabelCheckNamespace => "LabelCheckNamespace",
         }
     }
 
@@ -88,6 +96,7 @@ impl SecurityAction {
                 "ConfigMap {}",
                 object["metadata"]["name"].as_str().unwrap_or_default()
             ),
+            Self::LabelCheckNamespace => format!("guest Namespace {CHECK_NAMESPACE}"),
         }
     }
 
@@ -96,6 +105,7 @@ impl SecurityAction {
             Self::Approve(_) => format!("Approved {}", self.subject()),
             Self::Deny(_, cause) => format!("Denied {}: {cause}", self.subject()),
             Self::PublishIssuer(_) => format!("Applied {}", self.subject()),
+            Self::LabelCheckNamespace => format!("Labelled {}", self.subject()),
         }
     }
 }

@@ -16,10 +16,10 @@ impl World {
         let cluster = self.in_force();
         let security = cluster.as_ref().map(|own| &own.running.security);
         let is_on = security.is_some_and(|own| needs_requests(own, &self.objects.secrets));
-        state.refused_pods = self
-            .reach_guest()
-            .is_ok()
-            .then(|| Ok(self.refused_pods.clone()));
+        if self.reach_guest().is_ok() {
+            state.awaits_label = self.lacks_check_label;
+            state.refused_pods = (!self.lacks_check_label).then(|| Ok(self.refused_pods.clone()));
+        }
         if security.is_some_and(|own| own.service_account_issuer.is_some()) {
             let secret = self
                 .objects
@@ -59,6 +59,10 @@ impl World {
             return Ok(());
         }
         self.reach_guest()?;
+        if *action == SecurityAction::LabelCheckNamespace {
+            self.lacks_check_label = false;
+            return Ok(());
+        }
         let SecurityAction::Approve(request) = action else {
             return Err("only valid requests are simulated".to_owned());
         };

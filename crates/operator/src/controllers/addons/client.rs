@@ -31,7 +31,8 @@ const PHASE_TIMEOUT: Duration = Duration::from_secs(45);
 const NORMAL_CALL: Duration = Duration::from_secs(1);
 const METADATA_LIST: &str = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
 
-pub(super) struct ObjectClient<'a> {
+/// The client of one sync.
+pub struct ObjectClient<'a> {
     client: Client,
     may_write: &'a (dyn Fn() -> bool + Sync),
     delays: Mutex<Duration>,
@@ -40,6 +41,7 @@ pub(super) struct ObjectClient<'a> {
 }
 
 impl<'a> ObjectClient<'a> {
+    /// `may_write` is asked before each write.
     pub fn new(client: Client, may_write: &'a (dyn Fn() -> bool + Sync)) -> Self {
         Self {
             client,

@@ -21,7 +21,6 @@ use super::execute::credentials::Credentials;
 use super::guest_clients::GuestWriter;
 use super::state::ClusterState;
 use crate::error::Error;
-use crate::guest::api::NextPage;
 use crate::json_pointer;
 
 pub(super) async fn execute(
@@ -205,7 +204,7 @@ async fn rotate(
     Ok(())
 }
 
-/// Rewrites the next page of Secrets. After a failure, the same page is next.
+/// Continues the rewrite of Secrets. After a failure, the same page is next.
 async fn rewrite(
     guest: GuestWriter<'_>,
     keys: Keys,
@@ -214,31 +213,25 @@ async fn rewrite(
     let restore = guest.run.status.restore.as_ref().map(|own| own.request.id);
     let begun = state
         .rewrite
-        .clone()
+        .take()
         .filter(|(of, _)| *of == (keys, restore));
-    let mut next = NextPage::None(0);
+    let (mut cursor, mut end) = (begun.map(|(_, cursor)| cursor), None);
     let write = guest.write(state, async |api| {
-        next = api
-            .rewrite_secrets(begun.as_ref().map(|(_, cursor)| &**cursor))
-            .await?;
+        end = api.rewrite_secrets(&mut cursor).await?;
         Ok(())
     });
-    write.await?;
-    state.rewrite = match next {
-        NextPage::At(cursor) => Some(((keys, restore), cursor)),
-        NextPage::None(revision) => {
-            // A restore may have taken etcd back behind the last compaction.
-            let history = &mut state.etcd_tasks.history;
-            (history.rewritten, history.compacted) = (
-                Some(Rewrite {
-                    keys,
-                    restore,
-                    revision,
-                }),
-                None,
-            );
-            None
-        }
-    };
-    Ok(())
+    let result = write.await;
+    if let Some(revision) = end {
+        let history = &mut state.etcd_tasks.history;
+        history.rewritten = Some(Rewrite {
+            keys,
+            restore,
+            revision,
+        });
+        // A restore may have taken etcd back behind the last compaction.
+        history.compacted = None;
+    } else {
+        state.rewrite = cursor.map(|cursor| ((keys, restore), cursor));
+    }
+    result
 }

@@ -3,5 +3,4 @@
 pub(super) mod execute;
 mod guest_api;
 pub(super) mod observe;
-mod pod_security;
 pub(super) mod state;

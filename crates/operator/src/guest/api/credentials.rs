@@ -6,10 +6,9 @@ use guestcluster_api::labels;
 use guestcluster_pki::BootstrapToken;
 use guestcluster_planner::features::credentials::ADMIN_BINDING;
 use guestcluster_planner::model::keys::Keys;
-use guestcluster_runtime::error::Error as CallError;
-use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
-use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
+use kube::api::{DeleteParams, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
 
@@ -18,20 +17,10 @@ use super::endpoint::{CLUSTER_INFO, parse};
 use super::finalizers::ensure_not_held;
 use crate::error::Error;
 
-/// Each Secret can have 256 KiB of annotations, and a response is limited to 4 MiB.
-const PAGE_SIZE: u32 = 12;
 /// Precedes a token's ID in the keys of `cluster-info`.
 const SIGNATURE_PREFIX: &str = "jws-kubeconfig-";
 /// API servers only ever add CAs to it, and recreate it when it is deleted.
 const EXTENSION_CAS: &str = "extension-apiserver-authentication";
-
-/// What follows a page of a rewrite.
-pub(crate) enum NextPage {
-    /// The page with this cursor.
-    At(String),
-    /// Nothing. The rewrite was complete at this revision of etcd.
-    None(u64),
-}
 
 pub(super) fn keys(cluster_info: &ConfigMap, annotation: &str) -> Keys {
     Keys::parse(
@@ -99,60 +88,6 @@ impl GuestApi<'_> {
             "data": { key: token.sign(kubeconfig) },
         }))
         .await
-    }
-
-    /// Encrypts one page of Secrets with the current key.
-    pub(crate) async fn rewrite_secrets(&self, cursor: Option<&str>) -> Result<NextPage, Error> {
-        let client = self.client().await?;
-        let all = Api::<Secret>::all(client.clone());
-        let list = async |cursor: Option<&str>, limit| {
-            let mut params = ListParams::default().limit(limit);
-            params.continue_token = cursor.map(str::to_owned);
-            let page = all.list_metadata(&params);
-            self.calls
-                .with_timeout("list Secrets".to_owned(), page)
-                .await
-        };
-        let page = match list(cursor, PAGE_SIZE).await {
-            // A cursor expires when etcd is compacted. The answer has one that goes on from there.
-            Err(CallError::Kube {
-                source: kube::Error::Api(status),
-                ..
-            }) if status.code == 410 => {
-                let next = status.metadata.and_then(|own| own.continue_);
-                list(next.as_deref(), PAGE_SIZE).await
-            }
-            page => page,
-        };
-        let page = page.map_err(Error::Guest)?;
-        let writes = page.items.iter().map(async |secret| {
-            let (namespace, name) = (secret.namespace().unwrap_or_default(), secret.name_any());
-            let api = Api::<Secret>::namespaced(client.clone(), &namespace);
-            // The API server stores an unchanged object again if it has read it with an old key.
-            let (params, patch) = (PatchParams::default(), Patch::Merge(json!({})));
-            let call = format!("rewrite Secret {namespace}/{name}");
-            match self
-                .calls
-                .with_timeout(call, api.patch_metadata(&name, &params, &patch))
-                .await
-            {
-                Err(error) if !error.is_not_found() => Err(Error::Guest(error)),
-                _ => Ok(()),
-            }
-        });
-        futures::future::try_join_all(writes).await?;
-        if let Some(cursor) = page.metadata.continue_.filter(|cursor| !cursor.is_empty()) {
-            return Ok(NextPage::At(cursor));
-        }
-        let version = list(None, 1)
-            .await
-            .map_err(Error::Guest)?
-            .metadata
-            .resource_version;
-        let revision = version.and_then(|version| version.parse().ok());
-        revision
-            .map(NextPage::None)
-            .ok_or_else(|| Error::Malformed("a list has no resourceVersion".to_owned()))
     }
 
     /// Makes aggregated API servers forget the old CAs, and records the end of the rotation.

@@ -5,6 +5,7 @@ mod check;
 
 use std::collections::BTreeMap;
 
+use futures::{StreamExt, TryStreamExt, stream};
 use guestcluster_api::labels;
 use guestcluster_api::quoted::quote;
 use guestcluster_planner::model::observed::{GuestNode, GuestPod};
@@ -30,6 +31,8 @@ pub use check::DrainPreview;
 const ACTIVE_PODS: &str = "status.phase!=Succeeded,status.phase!=Failed";
 /// Above the usual maxPods, because only the first page uses the API server's index by Node.
 const PAGE_SIZE: u32 = 256;
+/// A probe that runs out of time stops all drains, and the next has as many Nodes to list.
+const PARALLEL_LISTS: usize = 8;
 /// Marks the mirror of a static Pod, which only the kubelet can stop.
 pub(super) const MIRROR_POD_ANNOTATION: &str = "kubernetes.io/config.mirror";
 /// A Pod that was created this long after a drain began has evaded the cordon, whatever its spec. The
@@ -45,15 +48,13 @@ impl GuestApi<'_> {
         filter: &NodeFilter,
     ) -> Result<BTreeMap<String, Vec<GuestPod>>, Error> {
         let api = &Api::<Pod>::all(client.clone());
-        let mut lister = Lister::new(self.calls, filter.machines());
-        let mut found = BTreeMap::new();
+        let lister = &Lister::new(self.calls, filter.machines());
         let drained = nodes
             .iter()
             .filter(|(name, node)| filter.has_machine(name, node))
-            .filter_map(|(name, n)| Some((name, n.drained_since?)));
-        let mut budgets = None;
-        for (name, since) in drained {
-            let params = on_node(name);
+            .filter_map(|(name, n)| Some((name.clone(), n.drained_since?)));
+        let list = |(name, since): (String, Timestamp)| async move {
+            let params = on_node(&name);
             let cutoff = after(since, CLOCK_SKEW);
             let fetch = |params| async move {
                 let page = api.list_metadata(&params).await?;
@@ -77,10 +78,16 @@ impl GuestApi<'_> {
                 let returning = lister.list_all(&call, params, fetch).await?;
                 pods.retain(|(pod, is_new, _)| !(*is_new && returning.contains(&pod.uid)));
             }
+            Ok::<_, Error>((name, pods))
+        };
+        let lists = stream::iter(drained.collect::<Vec<_>>()).map(list);
+        let lists: Vec<_> = lists.buffered(PARALLEL_LISTS).try_collect().await?;
+        let (mut found, mut budgets) = (BTreeMap::new(), None);
+        for (name, pods) in lists {
             if budgets.is_none() && pods.iter().any(|(.., labels)| labels.is_some()) {
                 budgets = Some(self.budgets(client).await?);
             }
-            let goes_last = !check::has_substitute(name, nodes);
+            let goes_last = !check::has_substitute(&name, nodes);
             let pods = pods.into_iter().map(|(pod, _, labels)| {
                 let mut budgets = budgets.iter().flatten();
                 let standalone = labels
@@ -91,7 +98,7 @@ impl GuestApi<'_> {
                     ..pod
                 }
             });
-            found.insert(name.clone(), pods.collect());
+            found.insert(name, pods.collect());
         }
         Ok(found)
     }

@@ -1,6 +1,8 @@
 //! Paginated lists with limits on time and memory, so that one guest cannot exhaust the operator.
 
 use std::fmt::Debug;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use guestcluster_runtime::apply::Writer;
@@ -31,7 +33,7 @@ pub(crate) async fn with_probe_timeout<T>(
 /// Lists objects and limits the bytes retained from them.
 pub(crate) struct Lister<'a> {
     calls: &'a Writer,
-    remaining: usize,
+    remaining: AtomicUsize,
 }
 
 impl<'a> Lister<'a> {
@@ -40,13 +42,16 @@ impl<'a> Lister<'a> {
         let remaining = BASE_BYTES
             .saturating_add(machines.saturating_mul(BYTES_PER_MACHINE))
             .min(MAX_BYTES);
-        Self { calls, remaining }
+        Self {
+            calls,
+            remaining: remaining.into(),
+        }
     }
 
     /// Collects the items that `fetch` returns for each page. Halves the page size whenever a
     /// response is too large.
     pub(crate) async fn list_all<T: Debug, F>(
-        &mut self,
+        &self,
         call: &str,
         mut params: ListParams,
         fetch: impl Fn(ListParams) -> F,
@@ -75,16 +80,18 @@ impl<'a> Lister<'a> {
         }
     }
 
-    fn count(&mut self, call: &str, items: &impl Debug) -> Result<(), Error> {
+    fn count(&self, call: &str, items: &impl Debug) -> Result<(), Error> {
         // The debug text approximates the size in memory.
-        let remaining = self.remaining.checked_sub(format!("{items:?}").len());
-        self.remaining = remaining.ok_or_else(|| {
+        let size = format!("{items:?}").len();
+        let taken = self
+            .remaining
+            .try_update(Relaxed, Relaxed, |left| left.checked_sub(size));
+        taken.map(drop).map_err(|_left| {
             Error::Guest(CallError::Kube {
                 call: call.to_owned(),
                 source: kube::Error::Service("list exceeds the size limit".into()),
             })
-        })?;
-        Ok(())
+        })
     }
 }
 

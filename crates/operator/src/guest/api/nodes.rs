@@ -27,7 +27,8 @@ pub struct NodeFilter {
 }
 
 impl NodeFilter {
-    pub(crate) fn all() -> Self {
+    /// Selects every Node.
+    pub fn all() -> Self {
         Self {
             all: true,
             ..Self::default()
@@ -75,7 +76,7 @@ impl GuestApi<'_> {
             let items = items.filter(|(name, node)| filter.matches(name, node));
             Ok((items.collect(), page.metadata))
         };
-        let mut lister = Lister::new(self.calls, filter.machines());
+        let lister = Lister::new(self.calls, filter.machines());
         let params = ListParams::default().limit(PAGE_SIZE);
         let nodes = lister.list_all("list Nodes", params, fetch).await?;
         Ok(nodes.into_iter().collect())

@@ -27,7 +27,7 @@ impl GuestApi<'_> {
             let names = standalone.map(|pod| (pod.namespace().unwrap_or_default(), pod.name_any()));
             Ok((names.collect(), page.metadata))
         };
-        let (mut lister, call) = (Lister::new(self.calls, 1), format!("list Pods on {node}"));
+        let (lister, call) = (Lister::new(self.calls, 1), format!("list Pods on {node}"));
         let mut outcome = Ok(());
         for (namespace, name) in lister.list_all(&call, on_node(node), fetch).await? {
             // One Pod that a webhook guards must not cost the others.

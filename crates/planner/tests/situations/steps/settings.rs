@@ -104,6 +104,7 @@ fn an_unmanaged_member_holds_the_step_that_encrypts() {
 fn hardening_names_the_pods_that_it_would_refuse_and_can_be_withdrawn() {
     let mut world = guest(1, PLAIN);
     world.refused_pods = vec!["monitoring/agent-x: host namespaces".to_owned()];
+    world.lacks_check_label = true;
     edit(&mut world, HARDEN);
     assert_waits(&mut world, "Stalled", "StepBlocked");
     assert_has(

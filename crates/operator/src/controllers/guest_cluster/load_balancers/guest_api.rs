@@ -84,12 +84,12 @@ pub(super) async fn load_balancers(
     machines: usize,
 ) -> Result<(Vec<GuestService>, Position), Error> {
     with_probe_timeout(Box::pin(async {
-        let (client, mut lister) = (guest.client().await?, Lister::new(guest.calls, machines));
+        let (client, lister) = (guest.client().await?, Lister::new(guest.calls, machines));
         let params = ListParams::default().fields(LOAD_BALANCERS);
         let convert = |service| GuestService::new(service, limits);
-        let (mut services, version) = list(&client, &mut lister, params, convert).await?;
+        let (mut services, version) = list(&client, &lister, params, convert).await?;
         services.sort_by_key(|service| service.created);
-        let slices = add_local_nodes(&client, &mut lister, &mut services).await?;
+        let slices = add_local_nodes(&client, &lister, &mut services).await?;
         Ok((
             services,
             Position {
@@ -139,7 +139,7 @@ pub(super) async fn set_service_status(
 /// Lists and converts objects of all namespaces. Also returns the list's resource version.
 async fn list<K: Object, T: Debug>(
     client: &Client,
-    lister: &mut Lister<'_>,
+    lister: &Lister<'_>,
     params: ListParams,
     convert: impl Fn(K) -> Option<T>,
 ) -> Result<(Vec<T>, String), Error> {
@@ -162,7 +162,7 @@ async fn list<K: Object, T: Debug>(
 /// Finds the Nodes with ready endpoints of the Services whose traffic policy is `Local`.
 async fn add_local_nodes(
     client: &Client,
-    lister: &mut Lister<'_>,
+    lister: &Lister<'_>,
     services: &mut [GuestService],
 ) -> Result<Option<(String, String)>, Error> {
     let local = services

@@ -1,4 +1,4 @@
-//! Answers certificate requests, and publishes an issuer's keys.
+//! Executes the writes for `spec.security`.
 
 use guestcluster_planner::model::security::SecurityAction;
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -30,6 +30,11 @@ pub(crate) async fn execute(
                 .await?;
             state.security.found.published = Some(Box::new(written));
             return Ok(());
+        }
+        SecurityAction::LabelCheckNamespace => {
+            state.security.pods_checked = None;
+            let write = guest.write(state, async |api| api.label_check_namespace().await);
+            return write.await;
         }
     };
     (state.security.guest_read, state.security.found.requests) = (None, None);

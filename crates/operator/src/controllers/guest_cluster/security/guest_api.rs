@@ -57,7 +57,7 @@ pub(super) async fn serving_requests(
         }
         Ok((requests, page.metadata))
     };
-    let mut lister = Lister::new(guest.calls, machines.len());
+    let lister = Lister::new(guest.calls, machines.len());
     let mut requests = with_probe_timeout(lister.list_all("list CSRs", params, fetch)).await?;
     requests.extend(lock(denied).values().cloned());
     Ok(requests)

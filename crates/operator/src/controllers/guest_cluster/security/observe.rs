@@ -15,8 +15,8 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Api;
 use tracing::debug;
 
+use super::guest_api;
 use super::state::State;
-use super::{guest_api, pod_security};
 use crate::controllers::guest_cluster::drift::Reader;
 use crate::controllers::guest_cluster::state::ClusterState;
 use crate::controllers::guest_cluster::targets::api_client_key;
@@ -37,6 +37,7 @@ pub(crate) async fn observe(
         &mut state.security,
     );
     read_public_keys(reader, observed, state).await;
+    state.found.awaits_label = false;
     if scope.desired.issuer().is_some() && is_due(&mut state.issuer_read, INTERVAL) {
         let api = Api::<ConfigMap>::namespaced(reader.infra.client.clone(), &scope.key.namespace);
         let live = reader
@@ -114,10 +115,11 @@ async fn check_pods(reader: Reader<'_>, observed: &Observed, state: &mut State) 
         return;
     };
     if is_due(&mut state.pods_checked, POD_INTERVAL) {
-        let refused =
-            pod_security::refused_pods(&reader.guests.api(&target), observed.vms.len()).await;
-        state.found.refused_pods =
-            Some(refused.map_err(|error| format!("{:.600}", error.explain())));
+        let guest = reader.guests.api(&target);
+        let refused = guest.refused_workloads(observed.vms.len()).await;
+        state.found.awaits_label = matches!(refused, Ok(None));
+        let refused = refused.map_err(|error| format!("{:.600}", error.explain()));
+        state.found.refused_pods = refused.transpose();
     }
 }
 

@@ -28,14 +28,14 @@ pub(super) async fn attachments(
             let page = api.list(&params).await?;
             Ok((page.iter().filter_map(attachment).collect(), page.metadata))
         };
-        let mut lister = Lister::new(guest.calls, machines);
+        let lister = Lister::new(guest.calls, machines);
         let params = ListParams::default().limit(PAGE_SIZE);
         let mut all = lister
             .list_all("list VolumeAttachments", params, fetch)
             .await?;
         // Only a PV that the driver provisioned is named after its DataVolume.
         if !all.iter().all(|attachment| is_volume(&attachment.volume)) {
-            let handles = volume_handles(client, &mut lister).await?;
+            let handles = volume_handles(client, &lister).await?;
             for attachment in &mut all {
                 if let Some(handle) = handles.get(&attachment.volume) {
                     attachment.volume.clone_from(handle);
@@ -81,7 +81,7 @@ pub(super) async fn delete_attachment(
 /// Returns the DataVolumes of the driver's PVs that have another name, by PV.
 async fn volume_handles(
     client: Client,
-    lister: &mut Lister<'_>,
+    lister: &Lister<'_>,
 ) -> Result<BTreeMap<String, String>, Error> {
     let api = &Api::<PersistentVolume>::all(client);
     let handle = |volume: PersistentVolume| {

@@ -93,7 +93,7 @@ async fn list(
         guest.client().await?,
         ListParams::default().limit(PAGE_SIZE),
     );
-    let mut lister = Lister::new(guest.calls, machines);
+    let lister = Lister::new(guest.calls, machines);
     let volumes = &Api::<PersistentVolume>::all(client.clone());
     let fetch = |params| async move {
         let page = volumes.list(&params).await?;

@@ -83,7 +83,7 @@ async fn publish(
             page.metadata,
         ))
     };
-    let mut lister = Lister::new(guest.calls, observed.vms.len());
+    let lister = Lister::new(guest.calls, observed.vms.len());
     let params = ListParams::default().limit(PAGE_SIZE);
     let claims = lister.list_all("list PersistentVolumeClaims", params, fetch);
     let claims = claims

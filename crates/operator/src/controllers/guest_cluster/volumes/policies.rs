@@ -106,7 +106,7 @@ async fn read(guest: &GuestApi<'_>, observed: &Observed) -> Result<Policies, Err
     let is_ours = &|(name, _): &(String, ReclaimPolicy)| {
         csi.data_volumes.contains_key(name) || csi.snapshots.iter().any(|s| s.contains_key(name))
     };
-    let (mut lister, mut all) = (
+    let (lister, mut all) = (
         Lister::new(guest.calls, observed.vms.len()),
         Policies::new(),
     );

@@ -49,7 +49,7 @@ impl GuestApi<'_> {
             let budgets = page.items.into_iter().filter_map(Budget::of);
             Ok((budgets.collect(), page.metadata))
         };
-        let (mut lister, params) = (Lister::new(self.calls, usize::MAX), ListParams::default());
+        let (lister, params) = (Lister::new(self.calls, usize::MAX), ListParams::default());
         let call = "list PodDisruptionBudgets";
         match lister.list_all(call, params.limit(PAGE_SIZE), fetch).await {
             // The policy API can be turned off.

@@ -2,6 +2,7 @@
 
 mod components;
 mod guest;
+mod pod_security;
 
 use guestcluster_planner::model::access::Grants;
 use guestcluster_planner::model::action::{LoadBalancerAction, NodeAnnotation, RestoreAction};
@@ -164,6 +165,7 @@ async fn actions(guest: &Guest) -> Vec<Action> {
         Action::Credentials(CredentialsAction::UnbindGroups(Grants::default())),
         Action::Credentials(CredentialsAction::RetireKeys(Keys::default())),
         Action::Security(SecurityAction::Approve(request)),
+        Action::Security(SecurityAction::LabelCheckNamespace),
         Action::LoadBalancer(LoadBalancerAction::SetStatus {
             service,
             status: None,

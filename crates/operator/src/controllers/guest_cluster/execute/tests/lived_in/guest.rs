@@ -80,7 +80,7 @@ impl Guest {
         guest
     }
 
-    fn api<'a>(&self, calls: &'a Writer) -> GuestApi<'a> {
+    pub(super) fn api<'a>(&self, calls: &'a Writer) -> GuestApi<'a> {
         GuestApi {
             connection: Connection::Client(self.server.admin()),
             calls,
@@ -158,7 +158,7 @@ impl Guest {
     }
 }
 
-fn calls() -> Writer {
+pub(super) fn calls() -> Writer {
     Writer::new("test", Duration::from_secs(60))
 }
 
