@@ -16,7 +16,7 @@ pub struct Options {
     /// Groups to run (default: all): pace (the operator's own share of a change; parts pace/3, pace/100, and
     /// pace/20 with slow drains),
     /// upgrade (lost requests), growth (create one machine and 3 + 3, and scale to five members), life (scaling and remediation), fleet (up to 1,000 fake guests; parts
-    /// fleet/copies and fleet/hanging), tenfold (the plugin with 30 and 300 guests), bridge (comparison with Cluster API and CAPK). Parts of bridge:
+    /// fleet/copies and fleet/hanging), tenfold (the plugin and the operator's loops, at two sizes), bridge (comparison with Cluster API and CAPK). Parts of bridge:
     /// bridge/guest/capk, bridge/guest/native, bridge/upgrade/capk, bridge/upgrade/native,
     /// bridge/fleet/capk, bridge/fleet/native, bridge/fleet/replay, bridge/fleet/vms-last.
     /// backup (backup and restore, against stock tools) has the parts backup/save and backup/restore.

@@ -130,6 +130,7 @@ const LAYERS: &[Layer] = &[
             "external-apis",
             "infra",
             "fake-guest",
+            "operator",
             "pki",
             "planner",
             "envtest",

@@ -1,6 +1,7 @@
-//! `tenfold`: the plugin's commands at a usual size and at ten times that, on a slow and on a flaky
-//! API server.
+//! `tenfold`: the plugin's commands and the operator's loops, at a usual size and at ten times that,
+//! on a slow and on a flaky API server.
 
+mod operator;
 mod proxy;
 
 use std::fmt::Write as _;
@@ -47,6 +48,7 @@ pub async fn run(env: &TestEnv, results: &mut Results, plugins: &[(&str, &Path)]
     for (size, factor) in [("usual", 1), ("tenfold", 10)] {
         let scratch = tempfile::tempdir_in(env.infra()?.run_dir().root())?;
         let (dir, guests) = (scratch.path(), USUAL_GUESTS * factor);
+        operator::run(results, dir, size, factor).await?;
         let server = copies(&original, dir, guests).await?;
         add_node_file(&server, USUAL_LINES * factor).await?;
         let scaled = (2..guests).map(|number| manifest_of(&format!("tenant-{number}"), 4));

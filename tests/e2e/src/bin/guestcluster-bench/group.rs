@@ -28,7 +28,7 @@ pub(crate) enum Group {
     PaceMinors,
     /// Memory and CPU with 1,000 copies of a fake guest of 3 + 3.
     FleetCopies,
-    /// The plugin's commands with 30 and with 300 copies of a fake guest.
+    /// The plugin's commands and the operator's loops, at a usual size and at ten times that.
     Tenfold,
     /// Reaction time for one guest while others hang, against a quiet fleet.
     FleetHanging,

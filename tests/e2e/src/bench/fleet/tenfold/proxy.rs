@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use anyhow::Result;
-use http::{Request, Response};
+use http::{Method, Request, Response};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -26,6 +26,8 @@ pub(super) enum Fault {
     Slow,
     /// A command's first request is throttled, and then every 50th.
     Flaky,
+    /// A webhook fails every 300th write.
+    Webhook,
 }
 
 pub(super) struct Proxy {
@@ -40,6 +42,7 @@ struct State {
     log: String,
     requests: AtomicU32,
     lists: AtomicU32,
+    writes: AtomicU32,
 }
 
 impl Proxy {
@@ -52,6 +55,7 @@ impl Proxy {
             log: (0..log_lines).map(line).collect(),
             requests: AtomicU32::default(),
             lists: AtomicU32::default(),
+            writes: AtomicU32::default(),
         });
         let (address, shared, mut task) =
             (listener.local_addr()?, Arc::clone(&state), JoinSet::new());
@@ -67,6 +71,10 @@ impl Proxy {
             state,
             _task: task,
         })
+    }
+
+    pub fn client(&self) -> Result<Client> {
+        Ok(kube::Config::new(format!("http://{}", self.address).parse()?).try_into()?)
     }
 
     pub fn kubeconfig(&self) -> Value {
@@ -100,7 +108,16 @@ impl State {
                 let response = Response::builder().status(429).header("Retry-After", "1");
                 return Ok(response.body(Body::empty())?);
             }
-            Fault::Flaky => {}
+            Fault::Webhook
+                if head.method != Method::GET && self.writes.fetch_add(1, Relaxed) % 300 == 299 =>
+            {
+                let status =
+                    json!({ "kind": "Status", "code": 500, "message": "failed calling webhook" });
+                return Ok(Response::builder()
+                    .status(500)
+                    .body(status.to_string().into_bytes().into())?);
+            }
+            Fault::Flaky | Fault::Webhook => {}
         }
         if head.uri.path().ends_with("/log") {
             return Ok(Response::new(self.log.clone().into_bytes().into()));
