@@ -1,82 +1,45 @@
-# Common settings for a production guest.
+# A production guest. docs/production.md creates its namespace and its two Secrets.
+# Replace the example.com names, the client CIDR, the group, the region and the bucket.
 apiVersion: guestcluster.dev/v1alpha1
 kind: GuestCluster
 metadata:
-  name: payments
-  namespace: tenant-a
+  name: prod
+  namespace: payments
 spec:
-  tenant: payments
   version: v1.36.3
+  # These can never change, and must not overlap the infrastructure's.
+  network:
+    podCIDR: 10.200.0.0/16
+    serviceCIDR: 10.201.0.0/16
   controlPlane:
-    replicas: 3
     machine:
-      cpu: 4
-      memory: 16Gi
-      hugepages: 2Mi
-      isolateEmulatorThread: true
-      rootDisk:
-        size: 40Gi
-        storageClassName: fast
       # A dedicated disk, so that image pulls do not delay etcd's writes.
-      etcdDisk:
-        size: 10Gi
-        storageClassName: fastest
-    placement:
-      nodeSelector:
-        example.com/pool: virtualization
-      tolerations:
-        - key: example.com/virtualization
-          operator: Exists
-          effect: NoSchedule
+      etcdDisk: {size: 10Gi}
     endpoint:
-      type: LoadBalancer
-      # Machines join through this DNS name. Point it at Service payments-api within ten minutes of
-      # applying.
-      host: payments.k8s.example.com
-      certSANs: [payments.internal]
-      # Allowed client CIDRs. The guest's own machines are always allowed.
+      # Machines join through this name. Point it at Service prod-api within ten minutes of applying.
+      host: prod.k8s.example.com
+      # Allowed clients. The guest's own machines are always allowed.
       sourceRanges: [203.0.113.0/24]
     oidc:
       issuerURL: https://login.example.com
       clientID: kubernetes
+      usernameClaim: email
       groupsClaim: groups
-      groupsPrefix: "oidc:"
+      # ca: PEM, only for a private CA
   security:
-    # These two cannot be added later.
     hardened: true
-    serviceAccountIssuer: https://oidc.example.com/{namespace}/{name}
-    networkPolicies: true
     groupBindings:
-      - {group: payments-admins, clusterRole: cluster-admin}
+      - {group: platform, clusterRole: cluster-admin}
   workers:
     - name: general
-      replicas: 5
-      rollout:
-        maxSurge: 25%
-      machine:
-        cpu: 8
-        memory: 32Gi
-    - name: batch
-      replicas: 2
-      labels:
-        example.com/use: batch
-      taints:
-        - key: example.com/batch
-          effect: NoSchedule
-  network:
-    podCIDR: 10.220.0.0/16
-    serviceCIDR: 10.221.0.0/16
-    # Every guest is isolated. This also closes etcd's ports to the infrastructure's Pods.
-    isolation:
-      enabled: true
-    mtu:
-      verify: true
-  loadBalancers:
-    enabled: true
-    fixedAddresses: true
-  # A default StorageClass in the guest, backed by the infrastructure cluster's.
-  volumes:
-    enabled: true
-  deletion:
-    protected: true
-    disks: Retain
+      replicas: 3
+  backup:
+    keySecret: backup-key
+    # Needs a default VolumeSnapshotClass in the infrastructure cluster.
+    volumeSnapshots: true
+    destination:
+      s3:
+        endpoint: https://s3.example.com
+        region: eu-west-1
+        bucket: guest-backups
+        credentialsSecret: backup-s3

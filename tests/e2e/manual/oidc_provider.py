@@ -17,7 +17,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 
 ISSUER = sys.argv[1]
 REDIRECTS = ["http://localhost:8000", "http://localhost:18000"]
-CLAIMS_BY_SCOPE = {"email": "ada@example.com", "groups": ["dev"]}
+CLAIMS_BY_SCOPE = {"email": "ada@example.com", "groups": ["dev", "platform"]}
 requests_by_code = {}
 
 
@@ -38,10 +38,12 @@ def id_token(request):
 
 class Provider(BaseHTTPRequestHandler):
     def reply(self, body):
+        data = json.dumps(body).encode()
         self.send_response(200)
         self.send_header("Content-Type", "application/json")
+        self.send_header("Content-Length", str(len(data)))
         self.end_headers()
-        self.wfile.write(json.dumps(body).encode())
+        self.wfile.write(data)
 
     def do_GET(self):
         url = urlsplit(self.path)
@@ -62,6 +64,7 @@ class Provider(BaseHTTPRequestHandler):
             requests_by_code[code] = query
             self.send_response(302)
             self.send_header("Location", query["redirect_uri"] + "?" + urlencode({"code": code, "state": query["state"]}))
+            self.send_header("Content-Length", "0")
             self.end_headers()
         else:
             self.send_error(400)
