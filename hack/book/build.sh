@@ -35,7 +35,7 @@ done
 # The manual's index is the only list of pages. Its last item is the ADRs.
 summary=$(
 	printf '# Summary\n\n[Manual](index.md)\n'
-	sed -nE -e '/^## Glossary/q' -e 's/^## (.*)/\n# \1\n/p' -e 's/^(- \[[^)]*\)).*/\1/p' index.md
+	sed -nE -e 's/^## (.*)/\n# \1\n/p' -e 's/^(- \[[^)]*\)).*/\1/p' index.md
 	decisions dev/adr/ | sed 's/^/  /'
 )
 for page in **/*.md; do
