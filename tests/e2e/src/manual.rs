@@ -35,6 +35,7 @@ pub fn scenarios() -> Vec<Scenario> {
         script!("upgrade").upgrades(),
         script!("operations"),
         scenario!(bucket, faults),
+        scenario!(production, faults),
         script!("classes"),
         script!("uninstall"),
         script!("gameday"),
@@ -45,7 +46,13 @@ pub fn scenarios() -> Vec<Scenario> {
 
 /// Installs the programs that the commands use besides kubectl and Helm.
 pub fn prepare(project: &Path, progress: &Progress) -> Result<()> {
-    let packages = [("jq", "jq"), ("bsdutils", "script")];
+    let packages = [
+        ("jq", "jq"),
+        ("bsdutils", "script"),
+        ("openssl", "openssl"),
+        ("python3", "python3"),
+        ("curl", "curl"),
+    ];
     let packages = packages.map(|(name, binary)| package(name, Marker::Binary(binary)));
     host_packages::install(&packages, progress)?;
     backup::storage::prepare(project, progress)?;
@@ -59,6 +66,10 @@ async fn install(env: &TestEnv) -> Result<()> {
 
 async fn bucket(env: &TestEnv) -> Result<()> {
     run_with_s3(env, "bucket", &[]).await
+}
+
+async fn production(env: &TestEnv) -> Result<()> {
+    run_with_s3(env, "production", &[]).await
 }
 
 async fn run_with_s3(env: &TestEnv, name: &str, variables: &[(&str, &str)]) -> Result<()> {

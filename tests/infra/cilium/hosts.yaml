@@ -1,4 +1,4 @@
-# The default tunnel, kube-proxy replacement, and what install.md asks for.
+# The default tunnel, kube-proxy replacement, and what prepare-hosts.md asks for.
 kubeProxyReplacement: true
 socketLB: {hostNamespaceOnly: true}
 k8sServiceHost: 10.244.0.1

@@ -46,7 +46,7 @@ impl Upstream {
         let missing: Vec<_> = files.filter(|file| !dir.join(file).is_file()).collect();
         ensure!(
             missing.is_empty(),
-            "{} lacks {}: see \"Real KubeVirt\" in CONTRIBUTING.md",
+            "{} lacks {}: see \"Real KubeVirt\" in docs/dev/testing.md",
             dir.display(),
             missing.join(", ")
         );

@@ -28,20 +28,10 @@ fn checks(spec: &Value, conditions: &str, result: Status) -> String {
 }
 
 #[test]
-fn the_production_example_lacks_only_backups() {
+fn the_production_example_passes() {
     let example: Value =
         serde_saphyr::from_str(include_str!("../../../../../examples/production.yaml")).unwrap();
-    let mut spec = example["spec"].clone();
-    assert_eq!(checks(&spec, "True", Status::Fail), "backups");
-    assert_eq!(
-        checks(&spec, "True", Status::Warn),
-        "off-site-backups volume-backups"
-    );
-
-    let s3 =
-        json!({ "endpoint": "https://s3.example.com", "bucket": "all", "credentialsSecret": "s3" });
-    spec["backup"] =
-        json!({ "destination": { "s3": s3 }, "keySecret": "key", "volumeSnapshots": true });
+    let spec = example["spec"].clone();
     for result in [Status::Fail, Status::Warn, Status::Unknown] {
         assert_eq!(checks(&spec, "True", result), "");
     }
