@@ -61,6 +61,28 @@ fn missing_leases_are_a_condition_until_they_are_renewed() {
 }
 
 #[test]
+fn broken_components_are_a_condition_until_they_work() {
+    let mut world = settled(prod().build());
+    let status = |world: &World, outages: Option<&[&str]>| {
+        let outages = outages.map(|all| all.iter().map(ToString::to_string).collect());
+        let observed = observe(world, |own| own.essentials.clone_from(&outages));
+        world.dry_run_with(&observed).1
+    };
+    let broken = status(&world, Some(&["CoreDNS crashes", "Nobody can sign in"]));
+    let expected = "False ComponentFailing: CoreDNS crashes. Nobody can sign in";
+    assert_eq!(condition(&broken, "ComponentsHealthy"), expected);
+    world.edit(|guest| guest.status = Some(broken.clone()));
+    assert_eq!(
+        condition(&status(&world, None), "ComponentsHealthy"),
+        expected
+    );
+    assert_has(
+        &condition(&status(&world, Some(&[])), "ComponentsHealthy"),
+        "True",
+    );
+}
+
+#[test]
 fn a_rollout_names_what_holds_up_its_new_machine() {
     let mut world = settled(prod().build());
     world.edit(|guest| guest.spec.control_plane.machine.cpu = 5);
