@@ -30,7 +30,8 @@ pub async fn run(env: &TestEnv, results: &mut Results) -> Result<()> {
         .await?;
         let mut guest = manifest(cluster.name, WORKERS);
         let spec = &mut guest["spec"];
-        (spec["version"], spec["image"]) = (json!(VERSIONS[0]), json!(null));
+        spec.as_object_mut().and_then(|spec| spec.remove("image"));
+        spec["version"] = json!(VERSIONS[0]);
         spec["classRef"] = json!({ "name": "minors" });
         apply(env, &guest).await?;
     }
