@@ -74,11 +74,12 @@ async fn a_stored_guest_above_the_size_limit_can_return() {
     let cluster = Cluster::start(&[]).await;
     cluster.install(&crd().to_string()).await;
     let admin = cluster.admin();
-    let node = json!({ "files": [{ "path": "/a", "content": "a".repeat(550 << 10) }] });
+    let node = json!({ "files": [{ "path": "/a", "content": "a".repeat(400 << 10) }] });
+    let pool = json!({ "name": "a", "replicas": 1, "node": node });
     let s3 = json!({ "endpoint": "https://s3.example", "bucket": "my_backups", "credentialsSecret": "s3" });
     let restore = json!({ "id": 1, "machine": "b-cp-1" });
     for (name, field, value) in [("a", "paused", json!(true)), ("b", "restore", restore)] {
-        let mut spec = json!({ "node": node, "controlPlane": { "node": node }, "backup": { "destination": { "s3": s3 } } });
+        let mut spec = json!({ "node": node, "controlPlane": { "node": node }, "workers": [pool], "backup": { "destination": { "s3": s3 }, "keySecret": "key" } });
         spec[field] = value;
         admin
             .send("POST", GUESTS, &guest(name, &spec))
