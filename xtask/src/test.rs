@@ -53,6 +53,13 @@ pub struct Options {
     real: RealHostOptions,
 }
 
+/// Returns the jobs that have no recorded pass.
+pub fn never_passed(project: &Project) -> Result<Vec<String>> {
+    let (mut jobs, record) = (jobs::read(project)?, Record::read(project)?);
+    jobs.retain(|job| record.get(job).is_none());
+    Ok(jobs)
+}
+
 /// Runs the subcommand.
 pub fn run(project: &Project, options: &Options) -> Result<ExitCode> {
     let known = jobs::read(project)?;

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 
-use crate::process;
 use crate::project::Project;
+use crate::{process, test};
 
 /// Splits a line into a guarantee and its list of tests; `None` for other lines.
 type GuaranteeParser = fn(&str) -> Option<(&str, &str)>;
@@ -20,6 +20,7 @@ const GUARANTEE_PAGES: [(&str, GuaranteeParser); 2] = [
 pub fn check(project: &Project) -> Result<()> {
     let mut problems = broken_links(project)?;
     problems.extend(untested_guarantees(project)?);
+    problems.extend(unlisted_jobs(project)?);
     if !problems.is_empty() {
         bail!("{}", problems.join("\n  "));
     }
@@ -41,6 +42,17 @@ pub fn rustdoc(project: &Project) -> Result<()> {
         "--locked",
         "--document-private-items",
     ]))
+}
+
+/// Reports the jobs without a pass that the support page leaves out.
+fn unlisted_jobs(project: &Project) -> Result<Vec<String>> {
+    let page = read(&project.path("docs/support.md"))?;
+    let mut sections = page.split("\n## ");
+    let section = sections.find(|own| own.starts_with("Jobs without a pass"));
+    let mut jobs = test::never_passed(project)?;
+    jobs.retain(|job| !section.is_some_and(|own| own.contains(&format!("`{job}`"))));
+    let problem = |job| format!("add `{job}` to the jobs without a pass in docs/support.md");
+    Ok(jobs.into_iter().map(problem).collect())
 }
 
 /// Reports relative Markdown links to missing files.
