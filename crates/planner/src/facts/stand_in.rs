@@ -35,11 +35,10 @@ pub(super) fn awaited(context: &Context<'_>) -> BTreeSet<String> {
         let mut down: Vec<_> = machines.iter().filter(|m| may_return(context, m)).collect();
         down.sort_by_key(|m| !has_stand_in(context, m));
         for machine in down.into_iter().take(pool.replicas as usize) {
-            let is_due = due(context, machine).is_some_and(|due| due <= context.now);
-            if surplus > 0 && (is_due || has_stand_in(context, machine)) {
+            if surplus > 0 && is_covered(context, machine) {
                 surplus -= 1;
                 all.insert(machine.name.clone());
-            } else if is_due {
+            } else if is_due(context, machine) {
                 // One at a time, because the check for room does not count planned machines.
                 all.extend(may_add(context, pool).then(|| machine.name.clone()));
                 break;
@@ -65,6 +64,15 @@ pub(crate) fn due(context: &Context<'_>, machine: &MachineView<'_>) -> Option<Ti
     let is_wanted = pool.role == Role::Worker && pool.autoscaling.is_none() && pool.max_surge > 0;
     let since = machine.unhealthy_since(context.now)?;
     (is_wanted && machine.host_is_dead).then(|| after(since, DELAY))
+}
+
+fn is_due(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+    due(context, machine).is_some_and(|due| due <= context.now)
+}
+
+/// Returns whether an extra machine in the worker's pool counts as its stand-in.
+pub(super) fn is_covered(context: &Context<'_>, machine: &MachineView<'_>) -> bool {
+    is_due(context, machine) || has_stand_in(context, machine)
 }
 
 fn has_stand_in(context: &Context<'_>, machine: &MachineView<'_>) -> bool {

@@ -13,7 +13,7 @@ use k8s_openapi::jiff::SignedDuration;
 
 use super::machines::{MachineView, Phase};
 use super::rollout::Cause;
-use super::{Context, count, endpoint, eviction, removal, revision, rotation};
+use super::{Context, count, endpoint, eviction, removal, revision, rotation, stand_in};
 use crate::model::access::is_provider_removed;
 use crate::model::address;
 use crate::model::desired::Pool;
@@ -217,6 +217,8 @@ fn begun(context: &Context<'_>, pool: &Pool) -> usize {
     {
         return 0;
     }
+    // The machine that the pool gets for such a worker replaces nothing.
+    machines.retain(|m| !stand_in::is_covered(context, m));
     machines.sort_by_key(|m| m.ordinal);
     let is_replacement = |m: &&MachineView<'_>| {
         let disk = m.root_disk.and_then(|disk| disk.meta.created);

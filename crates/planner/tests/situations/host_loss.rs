@@ -13,6 +13,7 @@ use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 use serde_json::{from_value, json};
 
+use super::spec::{assert_has, condition};
 use super::{settled, until};
 
 const FIRST: &str = "prod-general-1";
@@ -53,10 +54,36 @@ fn a_stand_in_serves_until_the_worker_is_back(
     assert!(world.now().duration_since(start) < SignedDuration::from_mins(4));
     world.run_until(600, |_, _| false);
     assert_eq!((machines(&world).len(), world.usable_workers()), (4, 2));
+    assert_has(
+        &condition(&world.status(), "Ready"),
+        "prod-general-1 is unhealthy",
+    );
     world.step(Step::ReviveHost(1));
     world.step(step);
     settle(&mut world);
     assert_eq!(machines(&world), before, "{}", world.log());
+}
+
+#[rstest]
+fn a_stand_in_does_not_start_the_rollout_of_a_paused_pool(#[values(2, 3)] replicas: i32) {
+    let mut world = guest(|_| {});
+    world.edit(|guest| {
+        let pool = &mut guest.spec.workers[0];
+        (pool.rollout.paused, pool.machine.cpu) = (true, 1);
+    });
+    settle(&mut world);
+    let before = machines(&world);
+    let has_lost_one = |world: &World, _: &Plan| {
+        let now = machines(world);
+        before.iter().any(|name| !now.contains(name))
+    };
+    world.step(Step::KillHost(1));
+    until(&mut world, |world| world.has_node(STAND_IN));
+    world.edit(|guest| guest.spec.workers[0].replicas = replicas);
+    assert!(!world.run_until(200, has_lost_one), "{}", world.log());
+    world.step(Step::ReviveHost(1));
+    assert!(!world.run_until(200, has_lost_one), "{}", world.log());
+    assert!(!world.has_node(STAND_IN), "{}", world.log());
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use guestcluster_api::conditions::{ConditionType, Reason};
 
 use super::lifecycle;
+use crate::facts::machines::Phase;
 use crate::facts::verdict::{Facts, Status, Verdict, blocked_by, no, yes};
 use crate::facts::window;
 use crate::features::restore;
@@ -62,8 +63,10 @@ pub(super) fn ready(facts: &Facts<'_>, parts: &BTreeMap<ConditionType, Verdict>)
         return no(blocker.reason, blocker.message.clone());
     }
     let machines = facts.desired.control_plane_size() + facts.desired.worker_count();
-    let message = match machines {
-        1 => "The only machine is ready".to_owned(),
+    let mut all = facts.machines.values();
+    let message = match (machines, all.find(|m| m.phase() == Phase::Unhealthy)) {
+        (_, Some(down)) => format!("{machines} machines are ready; {} is unhealthy", down.name),
+        (1, _) => "The only machine is ready".to_owned(),
         _ => format!("All {machines} machines are ready"),
     };
     yes(Reason::Available, message)
