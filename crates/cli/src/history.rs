@@ -129,8 +129,23 @@ fn entry(own: &Revision, before: Option<&Content>) -> Entry {
     let changes = before.into_iter().flat_map(|old| {
         let class = diff::compare("class".to_owned(), &json!(old.class), &json!(new.class));
         let images = diff::compare("images".to_owned(), &json!(old.images), &json!(new.images));
-        diff::changes(&old.spec, &new.spec)
+        let [(from, old_step), (to, new_step)] = [old, new].map(|own| {
+            let mut spec = own.spec.clone();
+            let step = spec
+                .control_plane
+                .machine
+                .annotations
+                .remove(labels::ACCEPTS_ONLY);
+            (spec, step)
+        });
+        // The operator marks a step with that annotation, so it is nobody's edit.
+        let used = old_step.filter(|_| new_step.is_none());
+        let steps = [("step.prepares", new_step), ("step.turnsOn", used)];
+        let steps = steps
+            .map(|(name, settings)| diff::compare(name.to_owned(), &json!(null), &json!(settings)));
+        diff::changes(&from, &to)
             .into_iter()
+            .chain(steps.into_iter().flatten())
             .chain(class)
             .chain(images)
     });
@@ -229,6 +244,24 @@ pub mod tests {
         assert!(
             text.contains("cpu") && !text.contains("replicas") && !text.contains("undo"),
             "{text}"
+        );
+    }
+
+    #[test]
+    fn names_the_settings_of_a_step() {
+        let mut step = spec(4);
+        step["controlPlane"] =
+            json!({ "machine": { "annotations": { labels::ACCEPTS_ONLY: "issuer" } } });
+        let revisions = [(1, spec(4)), (2, step), (3, spec(4))]
+            .map(|(number, spec)| revision(number, json!({ "spec": spec })));
+        let text = text(&history(&guest(&spec(4), &spec(4)), &revisions));
+        let changes: Vec<_> = text.lines().filter(|line| line.starts_with(' ')).collect();
+        assert_eq!(
+            changes,
+            [
+                r#"  step.prepares: set to "issuer""#,
+                r#"  step.turnsOn: set to "issuer""#
+            ]
         );
     }
 
