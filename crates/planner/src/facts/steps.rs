@@ -159,7 +159,7 @@ fn refused_pods(context: &Context<'_>) -> Option<Blocker> {
     let listed = refused.chunks(MAX_LISTED).next()?;
     let more = Some(refused.len() - listed.len()).filter(|more| *more > 0);
     let message = format!(
-        "Hardening would refuse these workloads: {}{}. Change them, or give their namespaces the label \
+        "Hardening would refuse these workloads: {}{}. Change or delete them, or give their namespaces the label \
          pod-security.kubernetes.io/enforce=privileged",
         listed.join("; "),
         more.map_or_default(|more| format!("; and {more} more"))

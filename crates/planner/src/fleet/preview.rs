@@ -323,7 +323,7 @@ fn notes(change: &Change<'_>, context: &Context<'_>) -> Vec<String> {
         ),
         (
             desired.security.hardened && change.current.is_some_and(|c| !c.security.hardened),
-            "Hardening waits while Pod Security would refuse a running Pod",
+            "Hardening waits while Pod Security would refuse a workload, which plan does not check",
         ),
         (
             desired.pools.iter().any(|pool| pool.is_paused),

@@ -28,17 +28,23 @@ const MAX_WARNING_CHARS: usize = 200;
 /// A kind's API and resource, and whether an object of it may lack Pods that it creates later.
 type Kind = (&'static str, &'static str, fn(&Value) -> bool);
 
-const KINDS: [Kind; 5] = [
-    ("batch/v1", "cronjobs", |_| true),
-    ("batch/v1", "jobs", |job| job["spec"]["suspend"] == true),
-    ("apps/v1", "deployments", |own| own["spec"]["replicas"] == 0),
-    ("apps/v1", "statefulsets", |own| {
-        own["spec"]["replicas"] == 0
+const KINDS: [Kind; 7] = [
+    ("apis/batch/v1", "cronjobs", |_| true),
+    ("apis/batch/v1", "jobs", |job| {
+        job["spec"]["suspend"] == true
     }),
-    ("apps/v1", "daemonsets", |own| {
+    ("apis/apps/v1", "deployments", has_no_replicas),
+    ("apis/apps/v1", "statefulsets", has_no_replicas),
+    ("apis/apps/v1", "daemonsets", |own| {
         own["status"]["currentNumberScheduled"] == 0
     }),
+    ("apis/apps/v1", "replicasets", has_no_replicas),
+    ("api/v1", "replicationcontrollers", has_no_replicas),
 ];
+
+fn has_no_replicas(workload: &Value) -> bool {
+    workload["spec"]["replicas"] == 0
+}
 
 /// A request whose answer warns of violations.
 #[derive(Debug)]
@@ -149,15 +155,18 @@ async fn idle_workloads(
     let (lister, mut all) = (Lister::new(guest.calls, usize::MAX), Vec::new());
     for (api, resource, is_idle) in KINDS {
         let fetch = |params| async move {
-            let request = Request::new(format!("/apis/{api}/{resource}")).list(&params);
+            let request = Request::new(format!("/{api}/{resource}")).list(&params);
             let page: ObjectList<DynamicObject> = client
                 .request(request.map_err(kube::Error::BuildRequest)?)
                 .await?;
             let idle = page.items.into_iter().filter(|own| is_idle(&own.data));
+            // A Deployment keeps its earlier templates in ReplicaSets.
+            let idle =
+                idle.filter(|own| resource != "replicasets" || own.owner_references().is_empty());
             let idle = idle.filter_map(|own| {
                 let namespace = own.namespace().filter(|name| namespaces.contains(name))?;
                 let subject = format!("{resource} {namespace}/{}", own.name_any());
-                let path = format!("/apis/{api}/namespaces/{CHECK_NAMESPACE}/{resource}");
+                let path = format!("/{api}/namespaces/{CHECK_NAMESPACE}/{resource}");
                 Some(create(subject, path, &copy(own, resource)))
             });
             Ok((idle.collect(), page.metadata))

@@ -34,7 +34,14 @@ fn workloads(namespace: &str, mut pod: Value) -> Vec<Value> {
         ("v1", "Pod", name.clone(), pod),
         ("batch/v1", "CronJob", name.clone(), cron),
         ("batch/v1", "Job", name.clone(), job),
+        ("apps/v1", "ReplicaSet", name.clone(), idle.clone()),
         ("apps/v1", "Deployment", name.clone(), idle),
+        (
+            "v1",
+            "ReplicationController",
+            name.clone(),
+            json!({ "replicas": 0, "template": template }),
+        ),
         ("apps/v1", "StatefulSet", name.clone(), stateful),
         ("apps/v1", "DaemonSet", name, daemon),
     ];
@@ -88,6 +95,8 @@ async fn names_workloads_with_and_without_pods() {
         "deployments",
         "statefulsets",
         "daemonsets",
+        "replicasets",
+        "replicationcontrollers",
     ];
     let mut expected = vec!["host/a: host namespaces".to_owned()];
     expected.extend(kinds.map(|kind| format!("{kind} host/a: host namespaces (hostPID=true)")));
