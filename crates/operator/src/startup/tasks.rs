@@ -96,14 +96,12 @@ impl Tasks {
 
     /// Starts the host monitor.
     pub fn monitor_hosts(&mut self, context: &Controller, queue: &Queue<NamespacedName>) {
-        for monitor in [&context.states.hosts, &context.states.worker_hosts] {
-            let (states, queue) = (context.states.clone(), queue.clone());
-            let work = monitor.clone().run_forever(move |cluster| {
-                states.invalidate(&cluster);
-                queue.add(cluster);
-            });
-            self.spawn("host monitor", work.map(Ok));
-        }
+        let (states, queue) = (context.states.clone(), queue.clone());
+        let work = context.states.hosts.clone().run_forever(move |cluster| {
+            states.invalidate(&cluster);
+            queue.add(cluster);
+        });
+        self.spawn("host monitor", work.map(Ok));
     }
 
     fn spawn<F>(&mut self, name: &'static str, task: F)

@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use super::scope::Scope;
 use super::state::{ClusterState, ClusterStates};
-use super::targets::backends;
+use super::targets::members;
 use crate::mutex::lock;
 
 const KUBELET_PORT: u16 = 10250;
@@ -92,7 +92,7 @@ fn latest(
 /// Returns the Pod IP of a control-plane machine whose kubelet listens. A ClusterIP may be masqueraded.
 fn target(observed: &Observed) -> Option<IpAddr> {
     let nodes = &observed.guest.known()?.nodes;
-    backends(observed).iter().find_map(|backend| {
+    members(observed).iter().find_map(|backend| {
         let name = &backend.machine;
         let vmi = observed.vmis.get(name)?;
         let is_up = nodes.get(name)?.ready && !observed.unreachable.contains(name);

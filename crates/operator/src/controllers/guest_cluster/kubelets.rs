@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::guest_clients::GuestClients;
 use super::scope::Scope;
-use super::targets::{self, api_client_key};
+use super::targets::api_client_key;
 
 /// A kubelet renews its Lease every 10 s.
 const SILENCE: Duration = Duration::from_secs(12);
@@ -94,11 +94,7 @@ pub(super) async fn observe(
     observed: &Observed,
     watch: &mut Watch,
 ) -> BTreeMap<String, bool> {
-    let mut suspects = guests
-        .states
-        .worker_hosts
-        .watch(scope.key, targets::workers(observed));
-    suspects.extend(observed.unreachable.iter().cloned());
+    let mut suspects = guests.states.hosts.suspects(scope.key);
     // The infrastructure may give the host up before the guest gives up the Node.
     let is_given_up = |name: &&String| observed.vms.get(*name).is_some_and(|vm| !vm.ready);
     let silent = watch.leases.iter().filter(|(_, own)| own.is_silent);

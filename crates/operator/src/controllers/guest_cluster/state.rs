@@ -204,8 +204,6 @@ pub struct ClusterStates {
     shared: Arc<Mutex<Shared>>,
     /// Detects failed hosts between reconciles.
     pub hosts: HostMonitor,
-    /// The same through workers, which a site may shield without harm to the failover of the API.
-    pub worker_hosts: HostMonitor,
     /// Serializes class admission.
     pub(super) admission: Arc<tokio::sync::Mutex<()>>,
     pub(crate) addons: AddonSyncs,
@@ -277,7 +275,6 @@ impl ClusterStates {
     /// Drops the state of a deleted cluster.
     pub fn forget(&self, cluster: &NamespacedName) {
         self.hosts.forget(cluster);
-        self.worker_hosts.forget(cluster);
         self.addons.request(cluster, None);
         self.metric_targets.set(cluster, None);
         self.health.forget(cluster);

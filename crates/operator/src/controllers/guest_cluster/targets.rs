@@ -22,8 +22,13 @@ use crate::handoff::guest_metrics::Targets;
 /// kubeadm includes this SAN in every API server certificate.
 pub(super) const API_SERVER_SAN: &str = "kubernetes";
 
-/// Returns the API servers that Kubernetes considers ready.
+/// Returns the machines through which the operator watches their hosts.
 pub(super) fn backends(observed: &Observed) -> Vec<Backend> {
+    [members(observed), workers(observed)].concat()
+}
+
+/// Returns the API servers that Kubernetes considers ready.
+pub(super) fn members(observed: &Observed) -> Vec<Backend> {
     let backend = |(name, address): (&String, &String)| {
         observed.vms.get(name).filter(|vm| vm.ready)?;
         Some(Backend {
@@ -40,7 +45,7 @@ pub(super) fn backends(observed: &Observed) -> Vec<Backend> {
 
 /// Returns the workers that Kubernetes considers ready. Isolation lets the operator reach the API's
 /// port on every machine.
-pub(super) fn workers(observed: &Observed) -> Vec<Backend> {
+fn workers(observed: &Observed) -> Vec<Backend> {
     let worker = |(name, vmi): (&String, &Vmi)| {
         let vm = observed.vms.get(name)?;
         (vm.ready && !is_control_plane(&vm.meta) && !vmi.meta.deleting).then_some(())?;

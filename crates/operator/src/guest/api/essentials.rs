@@ -39,17 +39,14 @@ impl GuestApi<'_> {
         let Ok(client) = &self.client().await else {
             return Findings::default();
         };
-        let (dns, proxy, kubelet, sign_in) = futures::join!(
-            timeout(TIMEOUT, Box::pin(self.dns(client))),
-            timeout(
-                TIMEOUT,
-                Box::pin(self.service_proxy(client, guest, desired.cni))
-            ),
+        // Each concurrent request costs a TLS handshake, so only the checks that may hang overlap.
+        let dns = timeout(TIMEOUT, Box::pin(self.dns(client))).await;
+        let proxy = Box::pin(self.service_proxy(client, guest, desired.cni));
+        let proxy = timeout(TIMEOUT, proxy).await;
+        let sign_in = Box::pin(self.sign_in(client, &desired.control_plane));
+        let (kubelet, sign_in) = futures::join!(
             timeout(TIMEOUT, kubelet(client, node)),
-            timeout(
-                TIMEOUT,
-                Box::pin(self.sign_in(client, &desired.control_plane))
-            ),
+            timeout(TIMEOUT, sign_in),
         );
         // An API server that answers otherwise is waiting for the provider's keys.
         let hangs = || {

@@ -30,16 +30,14 @@ impl Controller {
             if self.leader.is_missing() {
                 let guests = self.stores.clusters.all();
                 let keys = Vec::from_iter(guests.iter().map(|guest| NamespacedName::of(&**guest)));
-                let (members, workers) = (&self.states.hosts, &self.states.worker_hosts);
                 tokio::select! {
-                    () = members.clone().run_forever(drop) => {}
-                    () = workers.clone().run_forever(drop) => {}
+                    () = self.states.hosts.clone().run_forever(drop) => {}
                     () = self.stand_in(&keys) => {}
                 }
                 for key in &keys {
                     self.states.forget(key);
                 }
-                tokio::join!(members.probe(0), workers.probe(0));
+                self.states.hosts.probe(0).await;
             }
             tokio::time::sleep(INTERVAL).await;
         }
@@ -67,8 +65,7 @@ impl Controller {
         };
         let mut observed = from_stores(&self.stores, scope);
         observed.unreachable = states.hosts.watch(&key, targets::backends(&observed));
-        let workers = states.worker_hosts.watch(&key, targets::workers(&observed));
-        if observed.unreachable.is_empty() && workers.is_empty() {
+        if states.hosts.suspects(&key).is_empty() {
             return;
         }
         let mut state = states.take(&key);
