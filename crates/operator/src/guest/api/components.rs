@@ -153,14 +153,15 @@ impl GuestApi<'_> {
             .calls
             .with_timeout(format!("read the log of {pod}"), api.logs(&pod, &params))
             .await;
-        let log = log.map_or_default(|tail| format!(": {}", quote(telling_line(&tail))));
+        let line = log.as_deref().ok().and_then(telling_line);
+        let log = line.map_or_default(|line| format!(": {}", quote(line)));
         let cause = format!("Guest Pod {namespace}/{pod} {cause}");
         Ok(Some(Failure::new(&cause, &log)))
     }
 }
 
 /// The last line may be another, because the runtime interleaves stdout and stderr in any order.
-fn telling_line(tail: &str) -> &str {
+fn telling_line(tail: &str) -> Option<&str> {
     let lines = || tail.lines().map(str::trim).filter(|line| !line.is_empty());
     let is_error = |line: &&str| {
         let line = line.to_lowercase();
@@ -168,10 +169,7 @@ fn telling_line(tail: &str) -> &str {
             .iter()
             .any(|word| line.contains(word))
     };
-    lines()
-        .rfind(is_error)
-        .or_else(|| lines().next_back())
-        .unwrap_or_default()
+    lines().rfind(is_error).or_else(|| lines().next_back())
 }
 
 /// Returns why a container is not running, unless it is only starting or has completed.
@@ -247,9 +245,13 @@ mod tests {
     }
 
     #[rstest]
-    #[case("Error during parsing\nmaxprocs: Leaving\n", "Error during parsing")]
-    #[case("starting\nno br_netfilter\n\n", "no br_netfilter")]
-    fn prefers_the_last_error_to_the_last_line(#[case] tail: &str, #[case] expected: &str) {
+    #[case(
+        "Error during parsing\nmaxprocs: Leaving\n",
+        Some("Error during parsing")
+    )]
+    #[case("starting\nno br_netfilter\n\n", Some("no br_netfilter"))]
+    #[case("\n", None)]
+    fn prefers_the_last_error_to_the_last_line(#[case] tail: &str, #[case] expected: Option<&str>) {
         assert_eq!(telling_line(tail), expected);
     }
 
