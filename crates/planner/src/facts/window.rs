@@ -1,8 +1,8 @@
 //! Determines which replacements wait for the maintenance window, or in a paused pool.
 //!
 //! A machine that waits does not count as outdated. So it is not tainted, and its pool is scaled and
-//! repaired as usual. A replacement has begun once its new machine exists or its removal is recorded,
-//! and then finishes.
+//! repaired as usual. A replacement has begun once its new machine has user-data or its removal is
+//! recorded, and then finishes.
 
 use std::collections::BTreeMap;
 
@@ -223,7 +223,9 @@ fn begun(context: &Context<'_>, pool: &Pool) -> usize {
     let is_replacement = |m: &&MachineView<'_>| {
         let disk = m.root_disk.and_then(|disk| disk.meta.created);
         let created = disk.map(|at| m.created().map_or(at, |own| own.min(at)));
-        !context.is_outdated(m)
+        // Only its user-data tells a replacement from a stand-in, and disks alone are cheap to drop.
+        (m.user_data.is_some() || m.vm.is_some())
+            && !context.is_outdated(m)
             && created.is_some_and(|at| context.desired.calendar().wait(at).is_none())
     };
     let replicas = usize::try_from(pool.replicas).unwrap_or(usize::MAX);

@@ -86,10 +86,14 @@ impl PlanBuilder {
         self.inner.actions.iter().any(Action::disruptive)
     }
 
-    pub(crate) fn removes_member_of(&self, name: &str) -> bool {
-        self.inner.actions.iter().any(
-            |action| matches!(action, Action::RemoveEtcdMember { machine, .. } if machine == name),
-        )
+    /// Returns whether this plan decides on the machine's removal, or removes its etcd member.
+    pub(crate) fn removes(&self, name: &str) -> bool {
+        self.inner.actions.iter().any(|action| match action {
+            Action::RecordDeparture { machine, .. } | Action::RemoveEtcdMember { machine, .. } => {
+                machine == name
+            }
+            _ => false,
+        })
     }
 
     /// Returns the failure domains that this plan assigns machines of `pool` to.

@@ -218,7 +218,7 @@ pub(crate) fn create_machine(
         disruption::report_lost_member(context, plan, adopted);
         return;
     }
-    if plan.removes_member_of(name) {
+    if plan.removes(name) {
         return;
     }
     let must_skip = |m: &MachineView<'_>| {

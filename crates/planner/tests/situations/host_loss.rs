@@ -8,7 +8,7 @@ use guestcluster_planner::model::action::{Action, LoadBalancerAction, Plan};
 use guestcluster_planner::model::observed::{Observed, Probe};
 use guestcluster_simulator::build::cluster;
 use guestcluster_simulator::pairs::{self, Operation, settle};
-use guestcluster_simulator::world::{Fault, Step, World};
+use guestcluster_simulator::world::{Fault, ReconcileFault, Step, World};
 use k8s_openapi::jiff::SignedDuration;
 use rstest::rstest;
 use serde_json::{from_value, json};
@@ -64,14 +64,19 @@ fn a_stand_in_serves_until_the_worker_is_back(
     assert_eq!(machines(&world), before, "{}", world.log());
 }
 
-#[rstest]
-fn a_stand_in_does_not_start_the_rollout_of_a_paused_pool(#[values(2, 3)] replicas: i32) {
+fn guest_with_a_paused_rollout() -> World {
     let mut world = guest(|_| {});
     world.edit(|guest| {
         let pool = &mut guest.spec.workers[0];
         (pool.rollout.paused, pool.machine.cpu) = (true, 1);
     });
     settle(&mut world);
+    world
+}
+
+#[rstest]
+fn a_stand_in_does_not_start_the_rollout_of_a_paused_pool(#[values(2, 3)] replicas: i32) {
+    let mut world = guest_with_a_paused_rollout();
     let before = machines(&world);
     let has_lost_one = |world: &World, _: &Plan| {
         let now = machines(world);
@@ -84,6 +89,25 @@ fn a_stand_in_does_not_start_the_rollout_of_a_paused_pool(#[values(2, 3)] replic
     world.step(Step::ReviveHost(1));
     assert!(!world.run_until(200, has_lost_one), "{}", world.log());
     assert!(!world.has_node(STAND_IN), "{}", world.log());
+}
+
+#[test]
+fn nor_does_a_half_created_stand_in() {
+    let mut world = guest_with_a_paused_rollout();
+    let before = machines(&world);
+    world.step(Step::KillHost(1));
+    while world.observe().vms.len() == before.len() {
+        world.step(Step::Advance(1));
+        for done in 1..=world.dry_run().0.actions.len() {
+            let mut revived = world.clone();
+            revived.step(Step::Reconcile(ReconcileFault::Crash(done)));
+            revived.step(Step::ReviveHost(1));
+            revived.step(Step::Advance(60));
+            revived.run_until(200, |_, _| false);
+            assert_eq!(machines(&revived), before, "{}", revived.log());
+        }
+        world.step(Step::Reconcile(ReconcileFault::None));
+    }
 }
 
 #[test]
