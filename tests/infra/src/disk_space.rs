@@ -14,6 +14,8 @@ use crate::process;
 const EVICTION_THRESHOLD_PERCENT: u64 = 15;
 /// Upper estimate of what a run with two dozen machines writes.
 const RUN_BYTES: u64 = 6 << 30;
+/// What a run may add to that if it bakes images, since each machine then has a copy.
+const BAKED_BYTES: u64 = 14 << 30;
 /// Real hosts add their images, and the disks of VMs.
 const REAL_HOSTS_BYTES: u64 = 14 << 30;
 /// Room for copies of the node images' stores, and for a build beside the run.
@@ -50,7 +52,9 @@ fn space(size: u64, free: u64, more: u64) -> Space {
     let needed = RUN_BYTES + SPARE_BYTES + more;
     match free.checked_sub(needed) {
         None => Space::Missing(needed - free),
-        Some(left) if left < size / 100 * EVICTION_THRESHOLD_PERCENT => Space::NearThreshold,
+        Some(left) if left < size / 100 * EVICTION_THRESHOLD_PERCENT + BAKED_BYTES => {
+            Space::NearThreshold
+        }
         Some(_) => Space::Ample,
     }
 }
@@ -78,12 +82,12 @@ mod tests {
     #[test]
     fn large_disk_needs_no_more_free_space_than_a_small_one() {
         const GIB: u64 = 1 << 30;
-        assert_eq!(space(200 * GIB, 45 * GIB, 0), Space::Ample);
+        assert_eq!(space(200 * GIB, 55 * GIB, 0), Space::Ample);
         assert_eq!(
-            space(200 * GIB, 45 * GIB, REAL_HOSTS_BYTES),
+            space(200 * GIB, 55 * GIB, REAL_HOSTS_BYTES),
             Space::NearThreshold
         );
-        assert_eq!(space(200 * GIB, 35 * GIB, 0), Space::NearThreshold);
+        assert_eq!(space(200 * GIB, 45 * GIB, 0), Space::NearThreshold);
         assert_eq!(space(2000 * GIB, 10 * GIB, 0), Space::NearThreshold);
         assert_eq!(space(20 * GIB, 8 * GIB, 0), Space::Missing(2 * GIB));
     }
