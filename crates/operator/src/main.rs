@@ -28,7 +28,19 @@ fn main() -> ExitCode {
     }
 }
 
+/// rustls offers P-384 first, with which ring would take a third of an idle operator's CPU.
+#[expect(deprecated, reason = "so is every way to use ring in rustls 0.23")]
+fn prefer_x25519() -> anyhow::Result<()> {
+    let mut provider = rustls::crypto::ring::default_provider();
+    let groups = &mut provider.kx_groups;
+    groups.sort_by_key(|group| group.name() != rustls::NamedGroup::X25519);
+    provider
+        .install_default()
+        .map_err(|_| anyhow::anyhow!("rustls has a provider already"))
+}
+
 fn start(args: Args) -> anyhow::Result<ExitCode> {
+    prefer_x25519()?;
     if let Some(command) = args.command {
         return Ok(subcommands::run(command));
     }
