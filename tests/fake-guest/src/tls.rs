@@ -131,7 +131,11 @@ fn config(
     (chain, key): Identity,
     clients: Arc<dyn ClientCertVerifier>,
 ) -> anyhow::Result<Arc<ServerConfig>> {
-    let config = ServerConfig::builder()
+    // Go's servers take the operator's X25519 share, but rustls would ask again for a slower one.
+    let mut provider = rustls::crypto::ring::default_provider();
+    provider.kx_groups = vec![rustls::crypto::ring::kx_group::X25519];
+    let config = ServerConfig::builder_with_provider(Arc::new(provider))
+        .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(clients)
         .with_single_cert(chain, key)?;
     Ok(Arc::new(config))
