@@ -157,7 +157,7 @@ fn new_machine_boots_if_a_scale_down_takes_the_cordoned_one() {
 }
 
 #[test]
-fn new_machine_waits_for_a_surplus_one_that_has_not_joined() {
+fn surplus_machine_that_has_not_joined_never_runs_beside_the_new_one() {
     let mut world = settled(cluster("prod").workers("general", 0));
     world.step(Step::ReplaceWorkers(0, 1));
     world.step(Step::DisconnectGuest);
@@ -166,14 +166,22 @@ fn new_machine_waits_for_a_surplus_one_that_has_not_joined() {
     run_until(&mut world, |world| {
         world.log().contains("prod-general-2-root")
     });
-    world.step(Step::RemoveWorker);
     world.step(Step::ReconnectGuest);
-    world.reconcile(ReconcileFault::None);
-    world.advance(4);
+    // The first machine has user-data, or also a VM, when the pool shrinks.
+    for done in 1..=2 {
+        let mut begun = world.clone();
+        begun.reconcile(ReconcileFault::Crash(done));
+        begun.step(Step::RemoveWorker);
+        run_until(&mut begun, |world| {
+            assert!(world.running().len() <= 2, "{}", world.log());
+            world.is_ready()
+        });
+    }
+    world.step(Step::RemoveWorker);
+    settle(&mut world);
     let log = world.log();
     assert!(log.contains("prod-general-1: Surplus"), "{log}");
-    assert!(log.contains("prod-general-1 powers on"), "{log}");
-    settle(&mut world);
+    assert!(!log.contains("prod-general-1 powers on"), "{log}");
     assert_eq!(world.running(), ["prod-cp-1", "prod-general-2"]);
 }
 
