@@ -7,7 +7,7 @@ mod proxy;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_envtest::Server;
 use kube::Api;
@@ -60,8 +60,12 @@ pub async fn run(env: &TestEnv, results: &mut Results, plugins: &[(&str, &Path)]
             for (plugin, binary) in plugins {
                 for (command, arguments, code) in COMMANDS {
                     let name = format!("{size}_{plugin}_{command}");
-                    let [cpu, wall] = time(binary, arguments, dir, code).await?;
+                    let times = time(binary, arguments, dir, code).await?;
                     let (requests, lists) = proxy.take_counts();
+                    let Some([cpu, wall]) = times else {
+                        ensure!(*plugin == "baseline", "{name} failed");
+                        continue;
+                    };
                     if fault == Fault::Flaky {
                         results.add(&format!("{name}_flaky_seconds"), wall);
                         continue;
@@ -95,8 +99,8 @@ async fn add_node_file(server: &Server, lines: u32) -> Result<()> {
     Ok(())
 }
 
-/// Returns the CPU time and the elapsed time, or NaN if the command fails.
-async fn time(plugin: &Path, arguments: &str, dir: &Path, code: &str) -> Result<[f64; 2]> {
+/// Returns the CPU time and the elapsed time, unless the command fails.
+async fn time(plugin: &Path, arguments: &str, dir: &Path, code: &str) -> Result<Option<[f64; 2]>> {
     let script = format!(
         r#"rm -f bundle.tar.gz; TIMEFORMAT='%U %S %R'; time "$0" {arguments} >/dev/null; echo $?"#
     );
@@ -106,9 +110,9 @@ async fn time(plugin: &Path, arguments: &str, dir: &Path, code: &str) -> Result<
     let stderr = String::from_utf8(output.stderr)?;
     if output.stdout.trim_ascii() != code.as_bytes() {
         println!("  {arguments} failed: {stderr:.300}");
-        return Ok([f64::NAN; 2]);
+        return Ok(None);
     }
     let times = stderr.lines().last().context("no times")?.split(' ');
     let times: Vec<f64> = times.map(str::parse).collect::<Result<_, _>>()?;
-    Ok([times[0] + times[1], times[2]])
+    Ok(Some([times[0] + times[1], times[2]]))
 }
