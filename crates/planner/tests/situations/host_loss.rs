@@ -96,7 +96,7 @@ fn nor_does_a_half_created_stand_in() {
     let mut world = guest_with_a_paused_rollout();
     let before = machines(&world);
     world.step(Step::KillHost(1));
-    while world.observe().vms.len() == before.len() {
+    let has_stand_in = (0..600).any(|_| {
         world.step(Step::Advance(1));
         for done in 1..=world.dry_run().0.actions.len() {
             let mut revived = world.clone();
@@ -107,7 +107,9 @@ fn nor_does_a_half_created_stand_in() {
             assert_eq!(machines(&revived), before, "{}", revived.log());
         }
         world.step(Step::Reconcile(ReconcileFault::None));
-    }
+        world.observe().vms.len() > before.len()
+    });
+    assert!(has_stand_in, "{}", world.log());
 }
 
 #[test]
