@@ -40,9 +40,14 @@ impl GuestApi<'_> {
             return Findings::default();
         };
         // Each concurrent request costs a TLS handshake, so only the checks that may hang overlap.
-        let dns = timeout(TIMEOUT, Box::pin(self.dns(client))).await;
-        let proxy = Box::pin(self.service_proxy(client, guest, desired.cni));
-        let proxy = timeout(TIMEOUT, proxy).await;
+        let reads = async {
+            let dns = Box::pin(self.dns(client)).await;
+            let proxy = Box::pin(self.service_proxy(client, guest, desired.cni)).await;
+            (dns.ok(), proxy.ok())
+        };
+        let Ok((dns, proxy)) = timeout(TIMEOUT, reads).await else {
+            return Findings::default();
+        };
         let sign_in = Box::pin(self.sign_in(client, &desired.control_plane));
         let (kubelet, sign_in) = futures::join!(
             timeout(TIMEOUT, kubelet(client, node)),
@@ -50,7 +55,7 @@ impl GuestApi<'_> {
         );
         // An API server that answers otherwise is waiting for the provider's keys.
         let hangs = || {
-            matches!(dns, Ok(Ok(_))).then(|| {
+            dns.is_some().then(|| {
                 Some(Failure::new(
                     "Nobody can sign in: the OIDC provider does not answer",
                     "",
@@ -58,7 +63,6 @@ impl GuestApi<'_> {
             })
         };
         let sign_in = sign_in.map_or_else(|_| hangs(), Result::ok);
-        let [dns, proxy] = [dns, proxy].map(|result| result.ok()?.ok());
         [dns, proxy, kubelet.ok().flatten(), sign_in]
     }
 
