@@ -7,7 +7,7 @@
 //! - A connection trusts only the guest's own CA.
 //! - Responses are limited to [`MAX_RESPONSE_BYTES`].
 //! - An idle guest costs one certificate and key, about 2 KiB: clients are dropped after
-//!   [`IDLE_TIMEOUT`], and at most [`MAX_CLIENTS`] are kept.
+//!   [`IDLE_TIMEOUT`].
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -36,9 +36,9 @@ use crate::error::Error;
 use crate::mutex::lock;
 use crate::secrets::SecretReader;
 
-/// Longer than the probe interval of a provisioning guest, shorter than that of a settled guest.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
-const MAX_CLIENTS: usize = 64;
+/// Outlasts the pauses in a reconcile, and between the probes of a provisioning guest. A limit on the
+/// number of clients would instead drop those in use when guests are slow, and handshakes slow them more.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Guests are in the same data centre.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
@@ -206,16 +206,8 @@ impl ClientCache {
     }
 
     fn evict_idle(&self, time: Instant) {
-        let mut clients = lock(&self.clients);
-        clients.retain(|_, cached| time.saturating_duration_since(cached.last_used) < IDLE_TIMEOUT);
-        while clients.len() >= MAX_CLIENTS {
-            let oldest = clients
-                .iter()
-                .min_by_key(|(_, cached)| cached.last_used)
-                .map(|(target, _)| target.clone());
-            let Some(oldest) = oldest else { break };
-            clients.remove(&oldest);
-        }
+        lock(&self.clients)
+            .retain(|_, cached| time.saturating_duration_since(cached.last_used) < IDLE_TIMEOUT);
     }
 }
 
@@ -342,6 +334,16 @@ mod tests {
 
     use super::*;
 
+    fn key(url: String) -> ClientKey {
+        ClientKey {
+            cluster: NamespacedName::new("tenant-a", "prod"),
+            ca: CaKind::Kubernetes,
+            secret_version: String::new(),
+            url,
+            server_name: None,
+        }
+    }
+
     #[test]
     fn local_addresses_are_not_remote() {
         for address in [
@@ -359,13 +361,7 @@ mod tests {
     async fn endpoint_probe_does_not_dial_loopback() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
-        let target = ClientKey {
-            cluster: NamespacedName::new("tenant-a", "prod"),
-            ca: CaKind::Kubernetes,
-            secret_version: String::new(),
-            url: format!("https://{}", listener.local_addr().unwrap()),
-            server_name: None,
-        };
+        let target = key(format!("https://{}", listener.local_addr().unwrap()));
         let pem = include_bytes!("../../../pki/tests/fixtures/authority-p256.crt");
         let root = CertificateDer::from_pem_slice(pem).unwrap().to_vec();
         let error = check_endpoint(&target, root).await.unwrap_err();
@@ -374,6 +370,24 @@ mod tests {
             "{error}"
         );
         assert!(listener.accept().is_err());
+    }
+
+    #[tokio::test]
+    async fn keeps_every_client_in_use_and_no_idle_one() {
+        let client = bounded_client(Config::new("http://127.0.0.1:1".parse().unwrap())).unwrap();
+        let calls = guestcluster_runtime::apply::Writer::new("test", READ_TIMEOUT);
+        let cache = ClientCache::new(SecretReader::new(client.clone(), calls));
+        let last_used = monotonic();
+        for number in 0..500 {
+            let client = client.clone();
+            let cached = CachedClient { client, last_used };
+            lock(&cache.clients).insert(key(format!("https://{number}")), cached);
+        }
+        let kept = [IDLE_TIMEOUT / 2, IDLE_TIMEOUT].map(|pause| {
+            cache.evict_idle(last_used + pause);
+            lock(&cache.clients).len()
+        });
+        assert_eq!(kept, [500, 0]);
     }
 
     #[tokio::test]
