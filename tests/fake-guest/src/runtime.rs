@@ -1,6 +1,6 @@
 //! Runs the servers, watches and clock of the fake guests.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io::Write as _;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -31,11 +31,21 @@ pub struct FakeGuests {
 /// Edits the text of a response.
 pub type Rewrite = Arc<dyn Fn(&str) -> String + Send + Sync>;
 
+/// What the servers have received.
+#[derive(Debug, Default)]
+pub struct Traffic {
+    /// Completed TLS handshakes.
+    pub handshakes: u32,
+    /// Requests, by method and path.
+    pub requests: BTreeMap<String, u32>,
+}
+
 /// State shared by all tasks.
 pub struct Shared {
     world: Mutex<World>,
     serving: Mutex<HashMap<Ipv4Addr, TlsConfigs>>,
     aliases: Mutex<HashMap<Ipv4Addr, (Ipv4Addr, Rewrite)>>,
+    traffic: Mutex<Traffic>,
     pub(crate) network: Network,
     pub(crate) interceptor: Arc<dyn Interceptor>,
     pub(crate) client: Client,
@@ -56,6 +66,7 @@ impl FakeGuests {
             world: Mutex::new(World::new(timing, Instant::now())),
             serving: Mutex::default(),
             aliases: Mutex::default(),
+            traffic: Mutex::default(),
             network,
             interceptor,
             client,
@@ -85,6 +96,11 @@ impl FakeGuests {
         self.shared.network.add(alias).await
     }
 
+    /// Returns the traffic since the last call.
+    pub fn take_traffic(&self) -> Traffic {
+        std::mem::take(&mut self.shared.traffic())
+    }
+
     /// Locks the simulation state.
     pub fn world(&self) -> MutexGuard<'_, World> {
         self.shared.world()
@@ -99,6 +115,10 @@ impl Shared {
 
     pub(crate) fn aliases(&self) -> MutexGuard<'_, HashMap<Ipv4Addr, (Ipv4Addr, Rewrite)>> {
         self.aliases.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn traffic(&self) -> MutexGuard<'_, Traffic> {
+        self.traffic.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn serving(&self, address: Ipv4Addr) -> Option<TlsConfigs> {

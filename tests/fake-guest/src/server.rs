@@ -66,6 +66,7 @@ async fn serve_connection(stream: TcpStream, port: u16, shared: Arc<Shared>) -> 
         configs.etcd.clone()
     };
     let stream = TlsAcceptor::from(config).accept(stream).await?;
+    shared.traffic().handshakes += 1;
     let caller = configs.authenticate(stream.get_ref().1.peer_certificates().unwrap_or_default());
     let service = service_fn(move |request: http::Request<Incoming>| {
         let (shared, caller, rewrite) = (shared.clone(), caller.clone(), rewrite.clone());
@@ -118,13 +119,15 @@ async fn handle(
         body: serde_json::from_slice(&body).unwrap_or(Value::Null),
         ..Request::new(parts.method.as_str(), &parts.uri.to_string())
     };
+    let call = format!("{} {}", request.method, request.path);
+    let line = format!("guest: {call}");
+    *shared.traffic().requests.entry(call).or_default() += 1;
     if !is_write(port, &request) {
         let reply = shared
             .world()
             .handle(address, port, &request, &caller, Instant::now());
         return respond(reply).await;
     }
-    let line = format!("guest: {} {}", request.method, request.path);
     let reply = match shared.interceptor.admit(&line) {
         Admission::Pass => execute_write(address, port, &request, &caller, &shared, &line).await,
         Admission::Reject(status) if port == ETCD_PORT => {

@@ -94,7 +94,7 @@ pub async fn run(env: &TestEnv, results: &mut Results, operators: &[(&str, &Path
         let fail = |is_failed| {
             fakes.world().set_partitioned(&worker, is_failed);
         };
-        super::idle::measure(&server, binary, fail, |figure, value| {
+        super::idle::measure(&server, &fakes, binary, fail, |figure, value| {
             results.add(&format!("{name}_{figure}"), value);
         })
         .await?;

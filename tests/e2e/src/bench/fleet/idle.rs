@@ -8,6 +8,8 @@ use anyhow::{Context as _, Result, ensure};
 use futures::stream::{BoxStream, StreamExt as _};
 use guestcluster_api::spec::GuestCluster;
 use guestcluster_envtest::Server;
+use guestcluster_fake_guest::FakeGuests;
+use guestcluster_fake_guest::runtime::Traffic;
 use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::{self, Config};
 use kube::{Api, ResourceExt as _};
@@ -79,6 +81,7 @@ impl Statuses {
 /// `fail` cuts off one worker of every guest, or reconnects it.
 pub(super) async fn measure(
     server: &Server,
+    fakes: &FakeGuests,
     operator: &Path,
     fail: impl Fn(bool),
     mut record: impl FnMut(&str, f64),
@@ -96,6 +99,7 @@ pub(super) async fn measure(
     let series = wait_for_readings(&mut statuses).await?;
     println!("  the operator exports {series} series");
 
+    fakes.take_traffic();
     let (cpu, writes, started) = (process.cpu_seconds()?, statuses.writes, Instant::now());
     let scrapes = async {
         while started.elapsed() < IDLE_PERIOD {
@@ -109,6 +113,8 @@ pub(super) async fn measure(
         "idle_millicores",
         1000.0 * (process.cpu_seconds()? - cpu) / started.elapsed().as_secs_f64(),
     );
+    let minutes = statuses.guests.len() as f64 * started.elapsed().as_secs_f64() / 60.0;
+    record_traffic(&fakes.take_traffic(), minutes, &mut record);
     record("idle_status_writes", (statuses.writes - writes).into());
     record("peak_mib", process.mib("VmHWM")?);
     record(
@@ -131,6 +137,18 @@ pub(super) async fn measure(
     record("failure_longest_seconds", failed.elapsed().as_secs_f64());
     record("failure_peak_mib", process.mib("VmHWM")?);
     Ok(child.kill().await?)
+}
+
+/// These counts explain a change in CPU time.
+fn record_traffic(traffic: &Traffic, guest_minutes: f64, record: &mut impl FnMut(&str, f64)) {
+    let rate = |count: u32| f64::from(count) / guest_minutes;
+    println!("  requests per guest and minute:");
+    for (request, count) in &traffic.requests {
+        println!("    {:.2} {request}", rate(*count));
+    }
+    record("idle_handshakes_per_guest_minute", rate(traffic.handshakes));
+    let requests = traffic.requests.values().sum();
+    record("idle_requests_per_guest_minute", rate(requests));
 }
 
 /// Waits until every machine has its latencies and pressure, and returns the number of all series.
