@@ -249,7 +249,7 @@ spec:
                     description: Stop scheduled backups and retention. Other backups and rehearsals still run.
                     type: boolean
                   volumeSnapshots:
-                    description: "Also snapshot the guest's PersistentVolumes. The snapshots are crash-consistent, and stay on\nthe infrastructure cluster's storage. Default: false with `destination`, otherwise true if\nthat storage has a default VolumeSnapshotClass."
+                    description: "Also snapshot the guest's PersistentVolumes. The snapshots are crash-consistent, and stay on\nthe infrastructure cluster's storage. Default: true if that storage has a default\nVolumeSnapshotClass, but false for a guest with `destination` and without `status.defaults`."
                     nullable: true
                     type: boolean
                 type: object

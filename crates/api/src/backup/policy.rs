@@ -66,8 +66,8 @@ pub struct BackupPolicy {
     #[serde(default = "default_before_upgrade")]
     pub before_upgrade: bool,
     /// Also snapshot the guest's PersistentVolumes. The snapshots are crash-consistent, and stay on
-    /// the infrastructure cluster's storage. Default: false with `destination`, otherwise true if
-    /// that storage has a default VolumeSnapshotClass.
+    /// the infrastructure cluster's storage. Default: true if that storage has a default
+    /// VolumeSnapshotClass, but false for a guest with `destination` and without `status.defaults`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume_snapshots: Option<bool>,
 }
@@ -119,12 +119,6 @@ impl BackupPolicy {
     /// Returns whether the operator provides the PVC and the key.
     pub fn is_built_in(&self) -> bool {
         is_default(&self.destination)
-    }
-
-    /// Returns whether backups snapshot the volumes, given whether the site can.
-    pub fn takes_snapshots(&self, is_possible: bool) -> bool {
-        self.volume_snapshots
-            .unwrap_or_else(|| self.is_built_in() && is_possible)
     }
 
     /// Returns where the backups of this guest go, without a file.

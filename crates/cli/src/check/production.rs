@@ -86,7 +86,7 @@ fn evaluate(guest: &ResolvedGuest) -> Vec<Finding> {
     ];
     let all = outcomes
         .into_iter()
-        .chain(data(spec))
+        .chain(data(guest))
         .chain(access(spec))
         .chain(unfinished(guest));
     all.map(|(check, outcome)| Finding { check, outcome })
@@ -151,7 +151,8 @@ fn item(holds: bool, [met, unmet, fix]: [&str; 3]) -> Outcome {
     }
 }
 
-fn data(spec: &GuestClusterSpec) -> Vec<(&'static str, Outcome)> {
+fn data(guest: &ResolvedGuest) -> Vec<(&'static str, Outcome)> {
+    let spec = &*guest.running;
     let policy = spec.backups();
     let mut all = vec![
         (
@@ -192,7 +193,7 @@ fn data(spec: &GuestClusterSpec) -> Vec<(&'static str, Outcome)> {
         all.push((
             "volume-backups",
             item(
-                policy.is_some_and(|own| own.takes_snapshots(false)),
+                guest.takes_snapshots(false),
                 [
                     "backups snapshot the volumes, on this site's storage",
                     "backups may leave out the data in volumes",

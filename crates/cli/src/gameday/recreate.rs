@@ -16,11 +16,8 @@ const CLAIM: &str = "gameday";
 
 pub(super) async fn run(guest: &Guest, connection: &Connection) -> Result<String> {
     let (cluster, backup) = (guest.in_force().await?, format!("{}-recreate", guest.name));
-    let has_volume = cluster.running.volumes.iter().any(|own| own.enabled)
-        && cluster
-            .running
-            .backups()
-            .is_some_and(|own| own.takes_snapshots(false));
+    let has_volume =
+        cluster.running.volumes.iter().any(|own| own.enabled) && cluster.takes_snapshots(false);
     if has_volume {
         create_claim(guest).await?;
         on_volume(

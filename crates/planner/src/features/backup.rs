@@ -260,7 +260,7 @@ fn begin<'a>(input: &Input<'a>, backup: &'a GuestClusterBackup, trigger: &str) -
         }
     };
     let identity = Identity::of(cluster);
-    let takes_snapshots = policy.takes_snapshots(input.volumes.have_snapshot_class);
+    let takes_snapshots = cluster.takes_snapshots(input.volumes.have_snapshot_class);
     let created = backup.creation_timestamp().map_or(input.now, |time| time.0);
     let stem = format!(
         "{}-{}",

@@ -165,6 +165,16 @@ impl ResolvedGuest {
             .fill(&mut merged.unwrap_or_else(|| GuestClusterSpec::clone(&self.requested)))
     }
 
+    /// Returns whether backups snapshot the volumes, given whether the site can.
+    pub fn takes_snapshots(&self, is_possible: bool) -> bool {
+        self.running.backups().is_some_and(|policy| {
+            let has_default = policy.is_built_in() || !self.defaults().is_empty();
+            policy
+                .volume_snapshots
+                .unwrap_or(has_default && is_possible)
+        })
+    }
+
     /// Returns the tenant in the labels of the guest's objects.
     pub fn tenant(&self) -> &str {
         let tenant = self

@@ -36,8 +36,8 @@ impl Reconcile<'_> {
                 .iter()
                 .all(|own| own.phase == BackupPhase::Pending)
         };
-        let policy = cluster.and_then(|cluster| cluster.running.backups());
-        let Some(policy) = policy.filter(|_| backups.iter().any(is_pending)) else {
+        let cluster = cluster.filter(|cluster| cluster.running.backups().is_some());
+        let Some(cluster) = cluster.filter(|_| backups.iter().any(is_pending)) else {
             return Ok(Summary::default());
         };
         let stores = self.context.stores;
@@ -48,7 +48,7 @@ impl Reconcile<'_> {
             convert::disk,
         );
         let names = volumes::with_data(&disks);
-        let depends_on_site = policy.takes_snapshots(true) != policy.takes_snapshots(false);
+        let depends_on_site = cluster.takes_snapshots(true) != cluster.takes_snapshots(false);
         Ok(Summary {
             count: u32::try_from(names.len()).unwrap_or(u32::MAX),
             have_snapshot_class: depends_on_site

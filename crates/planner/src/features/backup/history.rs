@@ -167,7 +167,7 @@ impl<'a> History<'a> {
 
     /// Returns what retention deletes. A backup displaces none at another destination, and none
     /// at all if it is damaged. The newest one with all its volumes stays.
-    pub(super) fn surplus(&self, policy: &BackupPolicy) -> Vec<Entry<'a>> {
+    pub(super) fn surplus(&self, policy: &BackupPolicy, takes_snapshots: bool) -> Vec<Entry<'a>> {
         let failed = self
             .entries()
             .filter(|entry| entry.status.phase == BackupPhase::Failed && entry.trigger().is_some());
@@ -176,7 +176,7 @@ impl<'a> History<'a> {
         let whole = self
             .completed()
             .find(Entry::has_volumes)
-            .filter(|_| policy.takes_snapshots(true));
+            .filter(|_| takes_snapshots);
         let whole = whole.map(|entry| entry.backup.name_any());
         let mut kept = 0;
         for entry in self

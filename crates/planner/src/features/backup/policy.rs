@@ -37,7 +37,7 @@ pub(super) fn next_step<'a>(input: &Input<'a>, storage: &Storage) -> Option<Step
     let surplus = if policy.suspend {
         Vec::new()
     } else {
-        history.surplus(policy)
+        history.surplus(policy, cluster.takes_snapshots(true))
     };
     // In this order, frequent backups and frequent rehearsals cannot starve each other.
     upgrade_backup(cluster, &current, input.now)

@@ -12,6 +12,11 @@ fn site() -> Site {
     site
 }
 
+fn with_destination(mut site: Site) -> Site {
+    site.guest.spec.backup = Some(policy());
+    site
+}
+
 fn storage(site: &Site) -> Option<Wanted> {
     wanted(&Input {
         cluster: Some(&site.guest.clone().into()),
@@ -71,7 +76,8 @@ fn only_their_failure_holds_no_upgrade(#[case] mut site: Site, #[case] proceeds:
 #[rstest]
 #[case::no_snapshot_class(site(), false, 2)]
 #[case::snapshot_class(site(), true, 0)]
-#[case::own_destination(Site::new(), true, 2)]
+#[case::moved_to_a_destination(with_destination(site()), true, 0)]
+#[case::destination_without_defaults(Site::new(), true, 2)]
 fn status_counts_the_volumes_that_are_left_out(
     #[case] mut site: Site,
     #[case] have_snapshot_class: bool,
