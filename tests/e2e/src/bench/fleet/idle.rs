@@ -159,8 +159,7 @@ async fn wait_for_readings(statuses: &mut Statuses) -> Result<usize> {
         let count = |name: &str| text.matches(&format!("_{name}{{")).count();
         let found = ["etcd_wal_fsync_p99_seconds", "node_pressure_ratio"].map(count);
         let expected = [3, 6 * 3].map(|each| each * statuses.guests.len());
-        // A baseline may take no readings.
-        if found == expected || count("guest_api_latency_seconds") == 0 {
+        if found == expected {
             return Ok(text.lines().filter(|line| !line.starts_with('#')).count());
         }
         ensure!(
