@@ -1,5 +1,6 @@
 //! Reads GuestClusters from files as `kubectl create -f` does.
 
+mod merge_keys;
 mod schema;
 mod validation;
 
@@ -104,9 +105,13 @@ fn files(path: &Path) -> Result<Vec<PathBuf>> {
 }
 
 fn objects(file: &Path) -> Result<Vec<Value>> {
-    let mut objects = Vec::new();
+    let (mut objects, mut skipped) = (Vec::new(), BTreeSet::new());
     for (number, document) in (1..).zip(documents(&read(file)?)?) {
-        collect(&document, &mut objects).with_context(|| format!("document {number}"))?;
+        collect(&document, &mut objects, &mut skipped)
+            .with_context(|| format!("document {number}"))?;
+    }
+    for kind in skipped {
+        eprintln!("# skipped: each object of kind {kind:?}");
     }
     Ok(objects)
 }
@@ -141,12 +146,11 @@ fn documents(text: &str) -> Result<Vec<Value>> {
     {
         return Ok(documents);
     }
-    serde_saphyr::from_str_multiple_with_options(text, guestcluster_yaml::options())
-        .map_err(|error| crate::yaml::invalid(&error))
+    merge_keys::documents(text).map_err(|error| crate::yaml::invalid(&error))
 }
 
-/// Collects the GuestClusters in a document, which may be a List.
-fn collect(document: &Value, found: &mut Vec<Value>) -> Result<()> {
+/// Collects the GuestClusters in a document, which may be a List, and the other kinds.
+fn collect(document: &Value, found: &mut Vec<Value>, skipped: &mut BTreeSet<String>) -> Result<()> {
     if document.is_null() {
         return Ok(());
     }
@@ -163,10 +167,10 @@ fn collect(document: &Value, found: &mut Vec<Value>) -> Result<()> {
         found.push(document.clone());
     } else if let Some(items) = document["items"].as_array() {
         for (index, item) in items.iter().enumerate() {
-            collect(item, found).with_context(|| format!("items[{index}]"))?;
+            collect(item, found, skipped).with_context(|| format!("items[{index}]"))?;
         }
     } else {
-        eprintln!("# skipped: an object of kind {kind:?}");
+        skipped.insert(kind.to_owned());
     }
     Ok(())
 }

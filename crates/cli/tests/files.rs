@@ -139,7 +139,7 @@ fn explains_unusable_input() {
     let twice = guest("metadata.name", "a").to_string().repeat(2);
     for (input, message) in [
         ("", "no object of kind GuestCluster"),
-        (NAMESPACE, r#"skipped: an object of kind "Namespace""#),
+        (NAMESPACE, r#"skipped: each object of kind "Namespace""#),
         ("- a", "not a Kubernetes object"),
         ("a: [", "invalid YAML"),
         (&twice, "default/a appears twice"),

@@ -44,6 +44,10 @@ fn manifests() -> Vec<String> {
         format!("{HEAD}  workers: [{{name: a, replicas: 0x10}}]\n...\n"),
         format!("{HEAD}  deletion: {{protected: no}}"),
         format!("{HEAD}  tenant: >-\n    team\n").replace('\n', "\r\n"),
+        format!("{HEAD}  workers: [{{name: a, replicas: 1, <<: {{replicas: 2}}}}]"),
+        format!("{HEAD}  workers: [{{name: a, <<: [{{replicas: 2}}, {{replicas: 3}}]}}]"),
+        format!("{HEAD}  workers: [{{<<: {{name: a, replicas: 2}}, <<: {{replicas: 3}}}}]"),
+        format!("{HEAD}  workers: [&p {{name: a, <<: {{replicas: 2}}}}, {{<<: *p, name: b}}]"),
         nested(90),
     ]
 }
