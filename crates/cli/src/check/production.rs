@@ -195,9 +195,9 @@ fn data(guest: &ResolvedGuest) -> Vec<(&'static str, Outcome)> {
             item(
                 guest.takes_snapshots(false),
                 [
-                    "backups snapshot the volumes, on this site's storage",
+                    "a backup fails unless this site's storage snapshots each volume",
                     "backups may leave out the data in volumes",
-                    "set spec.backup.volumeSnapshots: true, or back up the applications yourself",
+                    "ask for a default VolumeSnapshotClass and set spec.backup.volumeSnapshots: true, or back up the applications yourself",
                 ],
             ),
         ));

@@ -90,7 +90,12 @@ impl GuestApi<'_> {
         let pod = ready.target_ref.as_ref().and_then(|own| own.name.as_ref());
         if pod.is_some_and(|name| name.starts_with("coredns-")) {
             return self
-                .permission(client, "DNS learns of no change", "coredns")
+                .permission(
+                    client,
+                    "DNS records are not updated",
+                    "coredns",
+                    "system:coredns",
+                )
                 .await;
         }
         Ok(None)
@@ -118,8 +123,9 @@ impl GuestApi<'_> {
         }
         self.permission(
             client,
-            "Services follow no change of their Pods",
+            "Services do not follow their Pods",
             "kube-proxy",
+            "kubeadm:node-proxier",
         )
         .await
     }
@@ -130,6 +136,7 @@ impl GuestApi<'_> {
         client: &Client,
         effect: &str,
         account: &str,
+        binding: &str,
     ) -> Result<Option<Failure>, Error> {
         let review = json!({ "apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview", "spec": {
             "user": format!("system:serviceaccount:{SYSTEM}:{account}"),
@@ -138,7 +145,7 @@ impl GuestApi<'_> {
         }});
         let answer: SubjectAccessReview = self.review(client, review).await?;
         let cause = format!(
-            "{effect}: ServiceAccount {SYSTEM}/{account} may not watch EndpointSlices; restore its ClusterRoleBinding"
+            "{effect}: ServiceAccount {SYSTEM}/{account} may not watch EndpointSlices; restore ClusterRoleBinding {binding}"
         );
         Ok(answer
             .status
