@@ -113,7 +113,8 @@ pub(super) async fn measure(
         "idle_millicores",
         1000.0 * (process.cpu_seconds()? - cpu) / started.elapsed().as_secs_f64(),
     );
-    let minutes = statuses.guests.len() as f64 * started.elapsed().as_secs_f64() / 60.0;
+    let guests = f64::from(u32::try_from(statuses.guests.len())?);
+    let minutes = guests * started.elapsed().as_secs_f64() / 60.0;
     record_traffic(&fakes.take_traffic(), minutes, &mut record);
     record("idle_status_writes", (statuses.writes - writes).into());
     record("peak_mib", process.mib("VmHWM")?);
