@@ -47,7 +47,10 @@ pub async fn prepare(cluster: &Cluster<'_>, cas: &Cas) -> anyhow::Result<Value> 
     );
     Ok(json!({
         "imageRepository": REPOSITORY,
-        "addons": { "flannelImage": format!("{REPOSITORY}/flannel:{FLANNEL_VERSION}") },
+        "addons": {
+            "flannelImage": format!("{REPOSITORY}/flannel:{FLANNEL_VERSION}"),
+            "metricsServerImage": format!("{REPOSITORY}/metrics-server:v0.8.1"),
+        },
         "node": {
             "files": [
                 { "path": "/etc/site/inline", "content": TEXT, "permissions": "0750" },
