@@ -120,7 +120,8 @@ show kubectl guestcluster check | has 'WARN +fencing'
 step check the guest
 settle
 # The components are probed about once a minute, so a failure during the restore can linger.
-kubectl -n payments wait guestcluster/prod --for=condition=ComponentsHealthy --timeout=5m
+eventually '^is (True)?$' kubectl -n payments get guestcluster prod \
+	-o 'jsonpath=is {.status.conditions[?(@.type=="ComponentsHealthy")].status}'
 show kubectl guestcluster check prod -n payments | tee check.txt
 for item in ready control-plane protection backups off-site-backups etcd-disk encryption volume-backups \
 	api-address api-clients sign-in; do
