@@ -64,7 +64,7 @@ struct PlannedGuest {
     namespace: Option<String>,
     #[command(flatten)]
     shape: Shape,
-    /// The guest enables `spec.volumes`, so KubeVirt must be able to hotplug disks.
+    /// The guest needs PersistentVolumes, so fail unless KubeVirt can hotplug disks.
     #[arg(long)]
     volumes: bool,
 }
@@ -148,10 +148,7 @@ fn evaluate(cluster: &Snapshot, guest: &PlannedGuest) -> Vec<Finding> {
         ("block-devices", storage::block_devices(cluster, class)),
         ("disk-expansion", storage::expansion(cluster, class)),
         ("volume-hotplug", storage::hotplug(cluster, guest.volumes)),
-        (
-            "snapshot-class",
-            storage::snapshot_class(cluster, class, guest.volumes),
-        ),
+        ("snapshot-class", storage::snapshot_class(cluster, class)),
         ("cni", network::cni(cluster)),
         ("pod-cidrs", network::pod_cidrs(cluster)),
         ("isolation", isolation::check(cluster)),

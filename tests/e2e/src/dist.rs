@@ -153,9 +153,11 @@ async fn create_and_delete_guest(env: &TestEnv, name: &str) -> Result<()> {
     guest.wait_until_ready().await?;
     guest.wait_for_nodes(1).await?;
     let found = unpassed_checks(env, &format!("-n {NAMESPACE}")).await?;
-    // The local infrastructure imitates CDI 1.64, which cannot verify `image.http`.
+    // The local infrastructure imitates CDI 1.64, which cannot verify `image.http`. It has no
+    // hotplug, snapshots or fencer.
     ensure!(
-        found == json!({ "cdi": "warn" }),
+        found
+            == json!({ "cdi": "warn", "volume-hotplug": "warn", "snapshot-class": "warn", "fencing": "warn" }),
         "a guest runs, but check reports {found}"
     );
     guest.delete().await

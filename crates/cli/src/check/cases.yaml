@@ -3,7 +3,7 @@
 healthy:
   version: v1.34.2+k3s1
   kubevirts:
-    - spec: {configuration: {developerConfiguration: {featureGates: [CPUManager]}}}
+    - spec: {configuration: {developerConfiguration: {featureGates: [CPUManager, DeclarativeHotplugVolumes]}}}
       status: &deployed {phase: Deployed, observedKubeVirtVersion: v1.8.4}
   cdis: [{status: &cdi {phase: Deployed, observedVersion: v1.65.0}}]
   deployments: [{status: {availableReplicas: 1}}]
@@ -25,7 +25,7 @@ healthy:
   daemonsets: [{metadata: {name: kube-flannel-ds}}]
   configmaps: []
   apis: {groups: [&fencer {name: remediation.medik8s.io, versions: []}]}
-  volumesnapshotclasses: []
+  volumesnapshotclasses: [{metadata: {name: standard, annotations: {snapshot.storage.kubernetes.io/is-default-class: "true"}}}]
   services: [&served {status: {loadBalancer: {ingress: [{ip: 192.0.2.1}]}}}]
   namespaces: [{metadata: {name: tenant-a, labels: {guestcluster.dev/guests: "true"}}}]
 
@@ -48,12 +48,12 @@ cases:
     given:
       kubevirts: 404
       apis: {groups: [*fencer, {name: internal.virtualization.deckhouse.io, versions: []}]}
-    expect: {kubevirt: [fail, to itself, untested], disk-expansion: [unknown]}
+    expect: {kubevirt: [fail, to itself, untested], disk-expansion: [unknown], volume-hotplug: [warn]}
   LINSTOR without DRBD:
     args: [--storage-class=ceph]
     given:
       storageclasses: [{metadata: {name: ceph}, provisioner: linstor.csi.linbit.com, parameters: {layerList: storage}}]
-    expect: {storage-profile: [warn, ReadWriteOnce], block-devices: [unknown, nonroot-devices]}
+    expect: {storage-profile: [warn, ReadWriteOnce], block-devices: [unknown, nonroot-devices], snapshot-class: [warn]}
   old Kubernetes:
     given: {version: v1.32.9-eks-1}
     expect: {kubernetes: [fail, v1.33 or later]}
@@ -71,15 +71,16 @@ cases:
       storage-profile: [unknown, CDI is running]
       block-devices: [unknown]
       disk-expansion: [unknown]
+      volume-hotplug: [warn]
   old KubeVirt:
     given: {kubevirts: [{status: {phase: Deployed, observedKubeVirtVersion: v1.5.3}}]}
-    expect: {kubevirt: [fail, v1.5.3 is too old], disk-expansion: [fail]}
+    expect: {kubevirt: [fail, v1.5.3 is too old], disk-expansion: [fail], volume-hotplug: [warn]}
   a platform's older KubeVirt:
     given:
       kubevirts:
         - spec: {configuration: {developerConfiguration: {featureGates: [ExpandDisks]}}}
           status: {phase: Deployed, observedKubeVirtVersion: 1.7.4-150700.3.24.2}
-    expect: {kubevirt: [warn, untested]}
+    expect: {kubevirt: [warn, untested], volume-hotplug: [warn]}
   a migration network:
     given:
       kubevirts: &migrating
@@ -87,13 +88,13 @@ cases:
           spec: {configuration: {migrations: {network: fast, parallelOutboundMigrationsPerNode: 4}}}
           status: *deployed
       fast: {metadata: {name: fast}}
-    expect: {migrations: [pass, 4 at a time, 5 in all, kubevirt/fast]}
+    expect: {migrations: [pass, 4 at a time, 5 in all, kubevirt/fast], volume-hotplug: [warn]}
   its attachment is missing:
     given: {kubevirts: *migrating, fast: 404}
-    expect: {migrations: [fail, kubevirt/fast]}
+    expect: {migrations: [fail, kubevirt/fast], volume-hotplug: [warn]}
   KubeVirt updates its VMs:
     given: {kubevirts: [{spec: {workloadUpdateStrategy: {workloadUpdateMethods: [LiveMigrate, Evict]}}, status: *deployed}]}
-    expect: {vm-updates: [warn, maintenance window, several etcd members]}
+    expect: {vm-updates: [warn, maintenance window, several etcd members], volume-hotplug: [warn]}
   KubeVirt release candidate:
     given: {kubevirts: [{status: {phase: Deployed, observedKubeVirtVersion: v1.9.0-rc.2}}]}
   newer KubeVirt:
@@ -147,23 +148,23 @@ cases:
     given:
       nodes: [*no-kvm]
       kubevirts: [{spec: {configuration: {developerConfiguration: {useEmulation: true}}}, status: *deployed}]
-    expect: {hosts: [warn, emulated]}
+    expect: {hosts: [warn, emulated], volume-hotplug: [warn]}
   emulation on a KubeVirt that insists on KVM:
     given:
       nodes: [*no-kvm]
       kubevirts: [{spec: {configuration: {developerConfiguration: {useEmulation: true}}}, status: &first {phase: Deployed, observedKubeVirtVersion: v1.8.0}}]
-    expect: {hosts: [fail, despite useEmulation, v1.8.4], disk-expansion: [fail]}
+    expect: {hosts: [fail, despite useEmulation, v1.8.4], disk-expansion: [fail], volume-hotplug: [warn]}
   early KubeVirt v1.8 on an older Kubernetes:
     given: {kubevirts: [{status: *first}]}
-    expect: {disk-expansion: [fail]}
+    expect: {disk-expansion: [fail], volume-hotplug: [warn]}
   early KubeVirt v1.8 on Kubernetes v1.36:
     given: {version: v1.36.3, kubevirts: [{status: {phase: Deployed, observedKubeVirtVersion: v1.8.3}}]}
-    expect: {kubevirt: [fail, containerDisks, v1.8.4]}
+    expect: {kubevirt: [fail, containerDisks, v1.8.4], volume-hotplug: [warn]}
   KubeVirt v1.8.4 on Kubernetes v1.36:
     given: {version: v1.36.3}
   the bridge binding is forbidden:
     given: {kubevirts: [{spec: {configuration: {network: {permitBridgeInterfaceOnPodNetwork: false}}}, status: *deployed}]}
-    expect: {kubevirt: [fail, permitBridgeInterfaceOnPodNetwork, Masquerade]}
+    expect: {kubevirt: [fail, permitBridgeInterfaceOnPodNetwork, Masquerade], volume-hotplug: [warn]}
   no tun device:
     given: {nodes: [{<<: *host, status: {conditions: *ready, allocatable: {devices.kubevirt.io/kvm: 1k, devices.kubevirt.io/tun: "0"}}}]}
     expect: {hosts: [fail, kernel module tun]}
@@ -185,11 +186,13 @@ cases:
     expect: {cpu-manager: [warn, stale]}
   no CPUManager feature gate:
     given: {nodes: *all-shared, kubevirts: [{status: *deployed}]}
-    expect: {cpu-manager: [fail, add CPUManager]}
-  hotplug is off but not needed:
-    expect: {volume-hotplug: [pass, DeclarativeHotplugVolumes]}
+    expect: {cpu-manager: [fail, add CPUManager], volume-hotplug: [warn]}
   hotplug is off:
+    given: &no-gates {kubevirts: [{status: *deployed}]}
+    expect: {volume-hotplug: [warn, no PersistentVolumes, add DeclarativeHotplugVolumes]}
+  hotplug is off and needed:
     args: [--volumes]
+    given: *no-gates
     expect: {volume-hotplug: [fail, add DeclarativeHotplugVolumes]}
   the older hotplug gate is on:
     args: [--volumes]
@@ -203,14 +206,18 @@ cases:
     expect: {block-devices: [unknown]}
   the expansion gate is on:
     given: {kubevirts: [{spec: {configuration: {developerConfiguration: {featureGates: [ExpandDisks]}}}, status: *gated}]}
+    expect: {volume-hotplug: [warn]}
   expansion needs no gate:
     given: {kubevirts: [{status: {phase: Deployed, observedKubeVirtVersion: v1.8.2}}]}
+    expect: {volume-hotplug: [warn]}
   hotplug is on by default:
     args: [--volumes]
     given: {kubevirts: [{status: &v19 {phase: Deployed, observedKubeVirtVersion: v1.9.0}}]}
     expect: {volume-hotplug: [pass, hotplug and expand]}
+  no snapshot class:
+    given: {volumesnapshotclasses: []}
+    expect: {snapshot-class: [warn, backups leave out]}
   two snapshot classes and no default:
-    args: [--volumes]
     given:
       kubevirts: [{status: *v19}]
       storageclasses: [{<<: *standard, provisioner: own}]
@@ -232,7 +239,7 @@ cases:
 
   no StorageClass:
     given: {storageclasses: []}
-    expect: &no-class {storage-class: [fail, provisioner], storage-profile: [unknown], block-devices: [unknown]}
+    expect: &no-class {storage-class: [fail, provisioner], storage-profile: [unknown], block-devices: [unknown], snapshot-class: [warn]}
   no default class:
     given: {storageclasses: [{metadata: {name: standard}}]}
     expect: {<<: *no-class, storage-class: [fail, among standard, is-default-virt-class=true]}
@@ -368,6 +375,7 @@ cases:
       kubevirts:
         - spec: {configuration: {seccompConfiguration: {virtualMachineInstanceProfile: {customProfile: {runtimeDefaultProfile: true}}}}}
           status: *deployed
+    expect: {volume-hotplug: [warn]}
   a platform with policies of its own:
     given: {apis: {groups: [*fencer, {name: cozystack.io, versions: []}]}}
     expect: {isolation: [warn, isolation.enabled=false]}

@@ -13,6 +13,11 @@ use kube::Client;
 
 use super::finding::{Finding, Outcome, Unknown};
 
+const DESCRIBE: &str = "see kubectl guestcluster describe";
+
+/// Builds an outcome from a message and its fix.
+type Abnormal = fn(String, &'static str) -> Outcome;
+
 pub(super) async fn read(client: &Client, guest: &ResolvedGuest) -> Result<Vec<Finding>> {
     if !guest.is_accepted {
         bail!("the guest has no accepted spec yet: see kubectl guestcluster describe");
@@ -33,16 +38,15 @@ pub(super) async fn read(client: &Client, guest: &ResolvedGuest) -> Result<Vec<F
 /// Judges the spec in force, so an edit counts once it no longer waits.
 fn evaluate(guest: &ResolvedGuest) -> Vec<Finding> {
     let spec = &*guest.running;
-    let reported =
-        |type_, fix, abnormal: fn(String, &'static str) -> Outcome| match guest.condition(type_) {
-            Some(own) if own.status == "True" => Outcome::pass(&own.message),
-            Some(own) if own.status == "False" => abnormal(own.message.clone(), fix),
-            own => Unknown::new(
-                own.map_or("the operator has not reported this", |own| &own.message),
-                fix,
-            )
-            .into(),
-        };
+    let reported = |type_, fix, abnormal: Abnormal| match guest.condition(type_) {
+        Some(own) if own.status == "True" => Outcome::pass(&own.message),
+        Some(own) if own.status == "False" => abnormal(own.message.clone(), fix),
+        own => Unknown::new(
+            own.map_or("the operator has not reported this", |own| &own.message),
+            fix,
+        )
+        .into(),
+    };
     let backups = match spec.backups() {
         None => Outcome::fail("the guest has no backups", "set spec.backup.enabled: true"),
         Some(policy) if policy.suspend => Outcome::fail(
@@ -58,11 +62,7 @@ fn evaluate(guest: &ResolvedGuest) -> Vec<Finding> {
     let outcomes = [
         (
             "ready",
-            reported(
-                ConditionType::Ready,
-                "see kubectl guestcluster describe",
-                Outcome::fail,
-            ),
+            reported(ConditionType::Ready, DESCRIBE, Outcome::fail),
         ),
         ("control-plane", control_plane(spec)),
         (
@@ -100,26 +100,53 @@ fn unfinished(guest: &ResolvedGuest) -> impl Iterator<Item = (&'static str, Outc
             Outcome::fail("nothing repairs the guest", "remove spec.paused"),
         )
     });
+    let repair = "repair that in the guest";
     // These leave the guest Ready.
-    let components = [
-        ("controllers", ConditionType::ControllersAvailable),
-        ("components", ConditionType::ComponentsHealthy),
+    let others: [(_, _, Abnormal, _); _] = [
+        (
+            "controllers",
+            ConditionType::ControllersAvailable,
+            Outcome::fail,
+            repair,
+        ),
+        (
+            "components",
+            ConditionType::ComponentsHealthy,
+            Outcome::fail,
+            repair,
+        ),
+        (
+            "volumes",
+            ConditionType::VolumesReady,
+            Outcome::warn,
+            DESCRIBE,
+        ),
+        (
+            "load-balancers",
+            ConditionType::LoadBalancersReady,
+            Outcome::warn,
+            DESCRIBE,
+        ),
+        (
+            "addons",
+            ConditionType::AddonsReady,
+            Outcome::warn,
+            DESCRIBE,
+        ),
+        (
+            "credentials",
+            ConditionType::CredentialsUpToDate,
+            Outcome::warn,
+            "finish that rollout or rotation",
+        ),
     ];
-    let components = components.into_iter().filter_map(|(check, type_)| {
-        let failing = guest.condition(type_).filter(|own| own.status == "False")?;
-        Some((
-            check,
-            Outcome::fail(&failing.message, "repair that in the guest"),
-        ))
-    });
-    let credentials = guest
-        .condition(ConditionType::CredentialsUpToDate)
-        .filter(|own| own.status == "False");
-    let fix = "finish that rollout or rotation";
-    paused
+    let others = others
         .into_iter()
-        .chain(components)
-        .chain(credentials.map(|own| ("credentials", Outcome::warn(&own.message, fix))))
+        .filter_map(|(check, type_, outcome, fix)| {
+            let failing = guest.condition(type_).filter(|own| own.status == "False")?;
+            Some((check, outcome(failing.message.clone(), fix)))
+        });
+    paused.into_iter().chain(others)
 }
 
 fn control_plane(spec: &GuestClusterSpec) -> Outcome {

@@ -143,12 +143,17 @@ pub fn expansion(cluster: &Snapshot, requested: Option<&str>) -> Read<Outcome> {
 pub fn hotplug(cluster: &Snapshot, is_needed: bool) -> Read<Outcome> {
     let missing = gates_off(cluster)?.unwrap_or_else(|| vec![HOTPLUG_GATE]);
     Ok(match missing.first().copied() {
-        Some(HOTPLUG_GATE) if is_needed => {
-            Outcome::fail("KubeVirt cannot hotplug volumes", gate_advice(HOTPLUG_GATE))
+        Some(HOTPLUG_GATE) => {
+            let outcome = if is_needed {
+                Outcome::fail
+            } else {
+                Outcome::warn
+            };
+            outcome(
+                "KubeVirt cannot hotplug, so guests get no PersistentVolumes",
+                gate_advice(HOTPLUG_GATE),
+            )
         }
-        Some(HOTPLUG_GATE) => Outcome::pass(format!(
-            "off; only spec.volumes needs the feature gate {HOTPLUG_GATE}"
-        )),
         Some(gate) => Outcome::pass(format!(
             "on; expanding volumes also needs the feature gate {gate}"
         )),
@@ -157,11 +162,7 @@ pub fn hotplug(cluster: &Snapshot, is_needed: bool) -> Read<Outcome> {
 }
 
 /// Our snapshots name no class, so the driver needs exactly one default.
-pub fn snapshot_class(
-    cluster: &Snapshot,
-    requested: Option<&str>,
-    is_needed: bool,
-) -> Read<Outcome> {
+pub fn snapshot_class(cluster: &Snapshot, requested: Option<&str>) -> Read<Outcome> {
     const DEFAULT: &str = "snapshot.storage.kubernetes.io/is-default-class";
     let mut classes: Vec<_> = cluster.volume_snapshot_classes.as_ref()?.iter().collect();
     let storage = select(cluster.storage_classes.as_ref()?, requested);
@@ -177,9 +178,12 @@ pub fn snapshot_class(
     });
     Ok(match defaults[..] {
         [only] => Outcome::pass(format!("snapshots use {}", only.name_any())),
-        _ if classes.is_empty() || !is_needed => {
-            Outcome::pass("no default; only snapshots of spec.volumes need one")
-        }
+        _ if classes.is_empty() => Outcome::warn(
+            "the storage has no VolumeSnapshotClass, so backups leave out the data in volumes",
+            format!(
+                "create one with the annotation {DEFAULT}=true, or have tenants back up their applications"
+            ),
+        ),
         _ => Outcome::warn(
             format!(
                 "snapshots fail unless exactly one of {} is the default",

@@ -16,6 +16,9 @@ fn checks(spec: &Value, conditions: &str, result: Status) -> String {
         "CredentialsUpToDate",
         "ComponentsHealthy",
         "ControllersAvailable",
+        "VolumesReady",
+        "LoadBalancersReady",
+        "AddonsReady",
     ]
     .map(condition);
     let guest = json!({ "metadata": { "name": "a" }, "spec": spec, "status": { "conditions": conditions } });
@@ -41,7 +44,7 @@ fn the_production_example_passes() {
     );
     assert_eq!(
         checks(&spec, "False", Status::Warn),
-        "spare-host isolation credentials"
+        "spare-host isolation volumes load-balancers addons credentials"
     );
     assert_eq!(
         checks(&spec, "Unknown", Status::Unknown),
