@@ -27,8 +27,9 @@ pub fn scenarios() -> Vec<Scenario> {
 
 async fn every_example_becomes_ready(env: &TestEnv) -> anyhow::Result<()> {
     let mut files = files(&env.file("examples"))?;
-    // The group `recipes` provides what these need of a site.
-    files.retain(|file| !file.starts_with(env.file("examples/recipes")));
+    // The group `recipes` provides what those need of a site, and `manual/day_two` runs the jq filters.
+    let elsewhere = ["examples/recipes", "examples/staging"].map(|path| env.file(path));
+    files.retain(|file| !elsewhere.iter().any(|path| file.starts_with(path)));
     anyhow::ensure!(!files.is_empty(), "no examples found");
     let mut failures = Vec::new();
     for file in files {
