@@ -36,7 +36,7 @@ kubectl get vm -A -l guestcluster.dev/cluster -o json | jq -r '.items[]
 
 step plugin
 kubectl guestcluster list -A | has 'tenant-a +prod +(Healthy|Degraded)'
-refused kubectl guestcluster check prod -n tenant-a | has 'FAIL +backups'
+kubectl guestcluster check prod -n tenant-a | has 'WARN +off-site-backups'
 kubectl guestcluster bundle prod -n tenant-a | has 'Wrote prod-bundle-'
 kubectl guestcluster map -n tenant-a | has "$machine .*host-"
 kubectl guestcluster map -A -o html > map.html
