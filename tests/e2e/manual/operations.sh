@@ -16,7 +16,10 @@ image | has :dist
 
 step a guest is protected by default
 refused kubectl -n "$ns" delete vm,dv --all --dry-run=server | has 'deleting VirtualMachine prod-general'
+# The API server names one of the policies that refuse, so the others are lifted.
+kubectl annotate namespace "$ns" guestcluster.dev/allow-data-loss=true
 refused kubectl delete namespace "$ns" --dry-run=server | has 'protected from deletion'
+kubectl annotate namespace "$ns" guestcluster.dev/allow-data-loss-
 refused edit '{"workers": []}' | has 'omits pool general'
 refusal=$(refused kubectl delete guestcluster "$name" -n "$ns")
 eval "${refusal##*run: }"
