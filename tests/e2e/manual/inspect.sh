@@ -36,6 +36,7 @@ kubectl get vm -A -l guestcluster.dev/cluster -o json | jq -r '.items[]
 
 step plugin
 kubectl guestcluster list -A | has 'tenant-a +prod +(Healthy|Degraded)'
+kubectl -n tenant-a wait guestcluster/prod --for=condition=BackupHealthy --timeout=10m
 kubectl guestcluster check prod -n tenant-a | has 'WARN +off-site-backups'
 kubectl guestcluster bundle prod -n tenant-a | has 'Wrote prod-bundle-'
 kubectl guestcluster map -n tenant-a | has "$machine .*host-"
