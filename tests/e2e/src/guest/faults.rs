@@ -260,8 +260,9 @@ pub async fn operator_crashes(env: &TestEnv) -> anyhow::Result<()> {
         "name",
     ];
     let objects = env.kubectl(&arguments).await?;
-    // Two root disks, two Services, four CA Secrets, a kubeconfig and two user-data Secrets.
-    anyhow::ensure!(objects.lines().count() == 11, "{objects}");
+    // Two root disks, two Services, four CA Secrets, the encryption key, a kubeconfig and two
+    // user-data Secrets.
+    anyhow::ensure!(objects.lines().count() == 12, "{objects}");
     Ok(())
 }
 
