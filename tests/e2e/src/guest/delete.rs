@@ -61,11 +61,17 @@ pub async fn delete_guest(env: &TestEnv) -> anyhow::Result<()> {
     let cluster = Cluster::new(env, TENANT, PROD);
     cluster.delete().await?;
     ensure_no_leftovers(&cluster).await?;
-    let images = env
-        .kubectl(&["-n", TENANT, "get", "dv,pvc", "-o", "name"])
-        .await?;
+    let disks = ["get", "dv,pvc", "-o", "name"];
+    let selector = format!("--selector=!{}", labels::BACKUP_OF);
+    let images = in_namespace(&cluster, &[&disks[..], &[selector.as_str()]].concat()).await?;
     anyhow::ensure!(images.is_empty(), "the golden image is left: {images}");
-    Ok(())
+    // The PVC of the built-in backups is garbage-collected after the guest.
+    until("no PVC is left", Duration::from_secs(120), || async {
+        let left = in_namespace(&cluster, &disks).await?;
+        anyhow::ensure!(left.is_empty(), "{left}");
+        Ok(Some(()))
+    })
+    .await
 }
 
 pub(crate) async fn ensure_no_leftovers(cluster: &Cluster<'_>) -> anyhow::Result<()> {
