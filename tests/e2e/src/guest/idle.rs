@@ -15,7 +15,7 @@ use crate::wait::until;
 
 /// How long an idle cluster is observed.
 const IDLE_PERIOD: SignedDuration = SignedDuration::from_mins(5);
-/// Writes may continue for this long after Ready.
+/// Writes may continue for this long after a guest has become idle.
 const GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(20);
 
 /// The operator does not modify the user's object.
@@ -31,6 +31,7 @@ pub async fn kubectl_diff_is_empty(env: &TestEnv) -> anyhow::Result<()> {
 /// that release.
 pub async fn new_defaults_touch_no_vm(env: &TestEnv) -> anyhow::Result<()> {
     let cluster = Cluster::new(env, TENANT, PROD);
+    wait_until_idle(&cluster).await?;
     let template = json!({ "terminationGracePeriodSeconds": 75 });
     let patch = json!({ "spec": { "template": { "spec": template } } }).to_string();
     let vms: Vec<_> = cluster.vms().await?.into_keys().collect();
@@ -56,6 +57,25 @@ pub async fn new_defaults_touch_no_vm(env: &TestEnv) -> anyhow::Result<()> {
         anyhow::ensure!(writes.is_empty(), "{writes:?}");
     }
     Ok(())
+}
+
+/// Waits for the first backup and metrics-server, which follow Ready. Returns when the last of the
+/// three was done.
+async fn wait_until_idle(cluster: &Cluster<'_>) -> anyhow::Result<Timestamp> {
+    cluster.wait_until_ready().await?;
+    cluster
+        .wait_for_condition("BackupHealthy", "True", "BackupVerified")
+        .await?;
+    cluster
+        .wait_for_condition("AddonsReady", "True", "Available")
+        .await?;
+    let conditions = cluster.get().await?.status.unwrap_or_default().conditions;
+    conditions
+        .iter()
+        .filter(|c| matches!(c.type_.as_str(), "Ready" | "BackupHealthy" | "AddonsReady"))
+        .map(|c| c.last_transition_time.0)
+        .max()
+        .context("no Ready condition")
 }
 
 /// UID and generation of each VM.
@@ -89,13 +109,7 @@ async fn wait_for_leader(env: &TestEnv) -> anyhow::Result<()> {
 /// others.
 pub async fn idle_writes_nothing(env: &TestEnv) -> anyhow::Result<()> {
     let cluster = Cluster::new(env, TENANT, PROD);
-    cluster.wait_until_ready().await?;
-    let conditions = cluster.get().await?.status.unwrap_or_default().conditions;
-    let ready = conditions
-        .iter()
-        .find(|condition| condition.type_ == "Ready")
-        .context("no Ready condition")?;
-    let from = ready.last_transition_time.0 + GRACE_PERIOD;
+    let from = wait_until_idle(&cluster).await? + GRACE_PERIOD;
     let remaining = from + IDLE_PERIOD - Timestamp::now();
     tokio::time::sleep(Duration::try_from(remaining).unwrap_or_default()).await;
     let writes: Vec<_> = Mark::START
