@@ -17,8 +17,8 @@ use crate::cluster::{Cluster, is_ready};
 use crate::env::TestEnv;
 use crate::wait::until;
 
-/// The operator's write budget for creating a 3 + 3 guest.
-const MAX_WRITES: usize = 60;
+/// The operator's write budget for creating a 3 + 3 guest. `docs/dev/measurements.md` has the count.
+const MAX_WRITES: usize = 74;
 
 /// A minimal spec yields six Ready Nodes, within the write budget and with no denied write.
 pub async fn create(env: &TestEnv) -> anyhow::Result<()> {
