@@ -1,4 +1,4 @@
-//! The kubectl plugin on fake guests, as an administrator and as a tenant.
+//! The kubectl plugin, mostly on fake guests, as an administrator and as a tenant.
 
 pub mod machine;
 mod user;
@@ -264,9 +264,10 @@ pub async fn capacity_agrees_with_scheduler(env: &TestEnv) -> Result<()> {
 }
 
 /// kubectl reaches the guest through a merged context, and a tenant learns what it may not see.
+///
+/// The guest is real, because its kube-controller-manager signs the tenant's certificate.
 pub async fn kubeconfig_and_describe(env: &TestEnv) -> Result<()> {
     let guest = Cluster::new(env, "plugin-access", "dev");
-    let _fakes = guest.fake_machines().await?;
     guest
         .apply(1, &json!({ "controlPlane": { "replicas": 1 } }))
         .await?;
@@ -290,7 +291,7 @@ pub async fn kubeconfig_and_describe(env: &TestEnv) -> Result<()> {
         )
         .await?;
     contains(
-        &tenant.run("kubeconfig dev --merge --ttl 1h", 1).await?,
+        &tenant.run("kubeconfig dev --merge --ttl 5m", 1).await?,
         "may not read Secret dev-ca",
     )?;
     for user in [&admin, &tenant] {
