@@ -70,11 +70,9 @@ async fn fails_without_image_or_key(env: &TestEnv) -> Result<()> {
     let mut run = GameDay::start(env, 1, &json!({}), &flags).await?;
     run.read_until("  waiting for the deletion of GuestCluster")
         .await?;
-    kubectl(
-        env,
-        &format!("-n {NAMESPACE} delete secret -l {}", labels::BACKUP_STORAGE),
-    )
-    .await?;
+    // The key of the built-in backups is backup storage too, and its deletion is refused.
+    let key = format!("{},{}", labels::BACKUP_STORAGE, labels::GAMEDAY);
+    kubectl(env, &format!("-n {NAMESPACE} delete secret -l {key}")).await?;
     let report = run
         .finish(
             false,
