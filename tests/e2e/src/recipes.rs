@@ -38,6 +38,7 @@ pub fn scenarios() -> Vec<Scenario> {
 pub fn prepare(_project: &Path, progress: &Progress) -> Result<()> {
     prometheus::install(progress)?;
     site::guest_prometheus(progress)?;
+    guestcluster_infra::addon_images::ensure(progress)?;
     mirror::install(&[KUBERNETES_VERSION], progress)
 }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use guestcluster_infra::addon_images::push_with_libc;
+use guestcluster_infra::addon_images::{push_metrics_server, push_with_libc};
 use guestcluster_infra::addresses::ROUTER;
 use guestcluster_infra::https::Ca;
 use guestcluster_infra::progress::Progress;
@@ -48,6 +48,7 @@ impl Site {
         ] {
             push_with_libc(mirror.registry(), name, binary, &ca).await?;
         }
+        push_metrics_server(mirror.registry()).await?;
         Ok(Self {
             ca,
             prometheus: Prometheus::start(&[], &json!({ "groups": [] }))?,
