@@ -117,6 +117,7 @@ async fn ensure_no_rbac_left(env: &TestEnv) -> anyhow::Result<()> {
         "class-viewer",
         "privileged",
         "tenant",
+        "viewer",
         "vm-access",
         "volume-expansion",
     ]
