@@ -1,10 +1,12 @@
 //! Exports a GuestCluster to Cluster API.
 
 use anyhow::Context as _;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use k8s_openapi::api::core::v1::Node;
 use kube::api::ListParams;
 use kube::{Api, Client};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::Provider;
 use super::guest::Guest;
@@ -12,8 +14,11 @@ use super::manifests::{POD_CIDR, SERVICE_CIDR};
 use crate::cluster::Cluster;
 use crate::env::TestEnv;
 
-/// Exports a running guest with its CAs and applies the output unchanged, plus a CNI. CAPK creates
-/// a guest that accepts the original kubeconfig.
+/// The Secret that the export of an encrypted guest refers to, and leaves to the user.
+const FILES: &str = "out-cp-files";
+
+/// Exports a running guest with its CAs and applies the output unchanged, plus a CNI and an
+/// encryption key. CAPK creates a guest that accepts the original kubeconfig.
 pub async fn export_guest(env: &TestEnv) -> anyhow::Result<()> {
     Provider::Capk.activate(env).await?;
     let (namespace, name) = ("bridge-out", "out");
@@ -29,8 +34,13 @@ pub async fn export_guest(env: &TestEnv) -> anyhow::Result<()> {
     let export = ["export", name, "--namespace", source.namespace];
     let flags = ["--to-namespace", namespace, "--with-pki"];
     let manifests = env.plugin(&[&export[..], &flags].concat()).await?;
+    anyhow::ensure!(
+        manifests.contains(FILES),
+        "the export does not refer to Secret {FILES}"
+    );
 
     guest.apply_all(guest.prerequisites()?).await?;
+    guest.apply_all(vec![encryption_secret(namespace)]).await?;
     let apply = ["apply", "--server-side", "-f", "-"];
     env.kubectl_with(&apply, &manifests).await?;
     let network = format!("pod-network={name}");
@@ -43,7 +53,23 @@ pub async fn export_guest(env: &TestEnv) -> anyhow::Result<()> {
 
     source.delete().await?;
     guest.delete().await?;
+    guest.kubectl(&["delete", "secret", FILES]).await?;
     guest.ensure_no_leftovers().await
+}
+
+/// The new guest starts with an empty etcd, so any key will do.
+fn encryption_secret(namespace: &str) -> Value {
+    let bytes: [u8; 32] = rand::random();
+    let key = json!({ "name": "key1", "secret": STANDARD.encode(bytes) });
+    let config = json!({
+        "apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration",
+        "resources": [{ "resources": ["secrets"], "providers": [{ "secretbox": { "keys": [key] } }] }],
+    });
+    json!({
+        "apiVersion": "v1", "kind": "Secret",
+        "metadata": { "namespace": namespace, "name": FILES },
+        "stringData": { "encryption": config.to_string() },
+    })
 }
 
 async fn check_old_kubeconfig(old: &Cluster<'_>, new: &Guest<'_>) -> anyhow::Result<()> {
