@@ -51,12 +51,23 @@ const STABLE_FOR: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Suffixes of snapshot lines that indicate pending work.
-const UNFINISHED: [&str; 4] = [
+const UNFINISHED: [&str; 5] = [
     " scrubbed=false",
     " terminating",
     " InSync=Unknown",
     " InSync=False",
+    " BackupHealthy=Unknown",
 ];
+
+/// Whether the state still changes without an edit, which makes it unfit for a baseline.
+fn is_unfinished(state: &Snapshot) -> bool {
+    let has = |text: &str| state.iter().any(|line| line.contains(text));
+    let is_pending = |line: &String| UNFINISHED.iter().any(|suffix| line.ends_with(suffix));
+    // This condition appears only after the first probe, which waits for the CNI.
+    let awaits_probe = has("condition Ready=") && !has("condition NetworkIsolated=");
+    // A backup's Pod and Secret have a random suffix, and are deleted when its task ends.
+    state.iter().any(is_pending) || awaits_probe || has("<cluster>-backup-")
+}
 
 /// State shared by all runs.
 struct Harness<'a> {
@@ -252,12 +263,11 @@ impl<'a> Harness<'a> {
         while since.elapsed() < STABLE_FOR {
             anyhow::ensure!(
                 started.elapsed() < SETTLE_TIMEOUT,
-                "the state keeps changing"
+                "the state keeps changing, or is unfinished: {before:?}"
             );
             tokio::time::sleep(POLL_INTERVAL).await;
             let found = self.snapshot(cluster, old).await?;
-            let unfinished = |line: &String| UNFINISHED.iter().any(|suffix| line.ends_with(suffix));
-            if found != before || found.iter().any(unfinished) {
+            if found != before || is_unfinished(&found) {
                 (before, since) = (found, Instant::now());
             }
         }
