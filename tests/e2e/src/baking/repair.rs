@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{create, delete, images, install};
 use crate::cluster::{Cluster, READY_TIMEOUT, is_ready};
 use crate::env::TestEnv;
-use crate::kubectl::kubectl;
+use crate::kubectl::{discard, kubectl};
 use crate::wait::until;
 
 pub(super) async fn keep_a_working_image(env: &TestEnv) -> Result<()> {
@@ -36,7 +36,7 @@ pub(super) async fn keep_a_working_image(env: &TestEnv) -> Result<()> {
         &format!("-n repair create quota disks --hard=persistentvolumeclaims={used}"),
     )
     .await?;
-    kubectl(env, "-n repair delete vm g-general-2").await?;
+    discard(env, "-n repair vm g-general-2").await?;
     cluster.edit(&workers(2)).await?;
     until(
         "two new workers run the old version",
