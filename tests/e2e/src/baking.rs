@@ -39,6 +39,7 @@ pub fn scenarios() -> Vec<Scenario> {
 }
 
 pub fn prepare(_project: &Path, progress: &Progress) -> Result<()> {
+    guestcluster_infra::addon_images::ensure(progress)?;
     mirror::install(&[PATCHES[0], PATCHES[1], KUBERNETES_VERSION], progress)
 }
 

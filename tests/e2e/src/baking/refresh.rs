@@ -3,6 +3,7 @@
 use anyhow::{Result, ensure};
 use guestcluster_api::labels;
 use guestcluster_api::rollout::RolloutPhase;
+use guestcluster_infra::addon_images::push_metrics_server;
 use guestcluster_infra::servers::mirror::Mirror;
 use guestcluster_infra::tools::KUBERNETES_VERSION;
 use k8s_openapi::jiff::Timestamp;
@@ -19,6 +20,7 @@ use crate::platform::rollout::{NAME, edit, wait_for};
 pub(super) async fn refresh_halts_at_canary(env: &TestEnv) -> Result<()> {
     let mirror = Mirror::start()?;
     mirror.publish(KUBERNETES_VERSION).await?;
+    push_metrics_server(mirror.registry()).await?;
     install(env, &mirror, &json!({})).await?;
     let guests @ [canary, other] = &["a", "b"].map(|name| Cluster::new(env, NAME, name));
     create(env, guests).await?;

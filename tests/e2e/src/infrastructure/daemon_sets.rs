@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::cluster::Cluster;
 use crate::env::{SYSTEM, TestEnv};
 use crate::kubectl::{apply, kubectl};
-use crate::platform::classes::{apply_class, object};
+use crate::platform::classes::{apply_fake_class, object};
 use crate::platform::rollout::{NAME, wait_for};
 
 /// A missing or broken DaemonSet holds the rollout, and its Pod on a dead host does not.
@@ -21,7 +21,7 @@ pub async fn rollout_waits_for_daemon_set(env: &TestEnv) -> Result<()> {
         &format!("annotate ns {NAME} {}={NAME}", labels::CLASSES),
     )
     .await?;
-    apply_class(env, NAME, &json!({})).await?;
+    apply_fake_class(env, NAME, &json!({})).await?;
     let mut guest = object(
         "GuestCluster",
         "g",
@@ -31,7 +31,7 @@ pub async fn rollout_waits_for_daemon_set(env: &TestEnv) -> Result<()> {
     apply(env, &guest).await?;
     cluster.wait_until_ready().await?;
 
-    apply_class(env, NAME, &json!({ "revision": "2" })).await?;
+    apply_fake_class(env, NAME, &json!({ "revision": "2" })).await?;
     let spec = json!({
         "className": NAME, "revision": "2", "canary": { "soakSeconds": 0 },
         "waitForDaemonSets": ["kubevirt/virt-handler", format!("{NAME}/cni")],

@@ -32,6 +32,13 @@ pub(crate) async fn apply_class(env: &TestEnv, name: &str, extra: &Value) -> Res
     apply(env, &object("GuestClusterClass", name, &spec)).await
 }
 
+/// A rollout waits for the guests' add-ons, and a fake guest runs none.
+pub(crate) async fn apply_fake_class(env: &TestEnv, name: &str, extra: &Value) -> Result<()> {
+    let mut spec = json!({ "template": { "addons": { "metricsServer": false } } });
+    merge(&mut spec, extra);
+    apply_class(env, name, &spec).await
+}
+
 /// A ServiceAccount with the role `guestcluster-tenant`, and a kubeconfig that has only its token.
 struct Tenant(tempfile::NamedTempFile);
 

@@ -10,7 +10,7 @@ use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
-use super::classes::{apply_class, object};
+use super::classes::{apply_fake_class, object};
 use crate::audit::Mark;
 use crate::cluster::Cluster;
 use crate::env::TestEnv;
@@ -28,7 +28,7 @@ pub(super) async fn rollout_stops_at_bad_canary(env: &TestEnv) -> Result<()> {
         &format!("annotate ns {NAME} {}={NAME}", labels::CLASSES),
     )
     .await?;
-    apply_class(env, NAME, &json!({})).await?;
+    apply_fake_class(env, NAME, &json!({})).await?;
     let spec = json!({ "classRef": { "name": NAME }, "deletion": { "protected": false } });
     let guests: Vec<_> = (0..GUESTS)
         .map(|n| object("GuestCluster", &format!("g{n:02}"), &spec))
@@ -55,7 +55,7 @@ pub(super) async fn rollout_stops_at_bad_canary(env: &TestEnv) -> Result<()> {
 
 async fn bad_revision(env: &TestEnv) -> Result<()> {
     let image = json!({ "registry": "registry.local/guest/node:typo" });
-    apply_class(
+    apply_fake_class(
         env,
         NAME,
         &json!({ "revision": "2", "versions": [{ "version": "v1.36.3", "image": image }] }),
@@ -95,7 +95,7 @@ async fn bad_revision(env: &TestEnv) -> Result<()> {
 
 async fn corrected_revision(env: &TestEnv) -> Result<()> {
     let template = json!({ "controlPlane": { "machine": { "memory": "2200Mi" } } });
-    apply_class(env, NAME, &json!({ "revision": "3", "template": template })).await?;
+    apply_fake_class(env, NAME, &json!({ "revision": "3", "template": template })).await?;
     edit(
         env,
         &json!({ "revision": "3", "progressDeadlineSeconds": 600 }),
