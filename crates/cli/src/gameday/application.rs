@@ -33,12 +33,8 @@ fn prober(host: &str) -> Prober {
 
 /// Deploys the application, and returns its address once it serves.
 pub(super) async fn serve(guest: &Guest, has_metrics: bool) -> Result<String> {
-    let cluster = guest.get().await?;
-    let status = cluster.status.unwrap_or_default();
-    let spec = status
-        .class
-        .and_then(|class| class.spec())
-        .unwrap_or(cluster.spec);
+    let cluster = guest.in_force().await?;
+    let (spec, status) = (cluster.running, cluster.status.unwrap_or_default());
     let members = match spec.topology {
         Topology::Converged => status.control_plane.replicas,
         Topology::Dedicated => 0,
