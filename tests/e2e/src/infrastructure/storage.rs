@@ -7,9 +7,10 @@ use guestcluster_infra::storage::{
 use serde_json::json;
 
 use super::single;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, READY_TIMEOUT};
 use crate::env::TestEnv;
 use crate::kubectl::{apply, ensure_fields, kubectl};
+use crate::wait::until;
 
 /// With a CSI driver, the launcher Pod is the first consumer of Block volumes.
 pub async fn host_local_storage(env: &TestEnv) -> anyhow::Result<()> {
@@ -87,6 +88,11 @@ pub async fn default_virt_class(env: &TestEnv) -> anyhow::Result<()> {
         let root = format!("pvc/{}", names::root_disk("g-cp-1"));
         let expected = json!({ "spec": { "storageClassName": "virt" } });
         ensure_fields(&cluster.infra_object(&root).await?, &expected)?;
+        let backups = format!("pvc/{}", names::backup_storage("g"));
+        let claim = until("the backups have a PVC", READY_TIMEOUT, || async {
+            cluster.infra_object(&backups).await.map(Some)
+        });
+        ensure_fields(&claim.await?, &expected)?;
         cluster.delete().await
     }
     .await;

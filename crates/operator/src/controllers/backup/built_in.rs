@@ -26,10 +26,15 @@ impl Reconcile<'_> {
         };
         let cluster = cluster.filter(|_| wanted.must_exist);
         let result = async {
-            let key = || Some(built_in::key(cluster?, wanted, &Keys::generate()));
-            self.ensure::<Secret>(wanted, key).await?;
-            let claim = || Some(built_in::claim(cluster?, wanted));
-            self.ensure::<PersistentVolumeClaim>(wanted, claim).await
+            let key =
+                |cluster| async move { Ok(built_in::key(cluster, wanted, &Keys::generate())) };
+            self.ensure::<Secret>(wanted, cluster.map(key)).await?;
+            let claim = |cluster| async move {
+                let class = self.root_disk_class(cluster).await?;
+                Ok(built_in::claim(cluster, wanted, class.as_deref()))
+            };
+            self.ensure::<PersistentVolumeClaim>(wanted, cluster.map(claim))
+                .await
         };
         match result.await {
             Ok(claim) => {
@@ -48,19 +53,35 @@ impl Reconcile<'_> {
         }
     }
 
+    async fn root_disk_class(&self, cluster: &ResolvedGuest) -> Result<Option<String>, Error> {
+        for machine in cluster
+            .status
+            .iter()
+            .flat_map(|own| &own.control_plane.machines)
+        {
+            let name = names::root_disk(&machine.name);
+            if let Some(disk) = self.read::<PersistentVolumeClaim>(&name).await? {
+                return Ok(disk.spec.and_then(|spec| spec.storage_class_name));
+            }
+        }
+        Ok(None)
+    }
+
+    /// `manifest` is awaited only if the object is missing.
     async fn ensure<K: Namespaced>(
         &self,
         wanted: &Wanted,
-        manifest: impl FnOnce() -> Option<Value>,
+        manifest: Option<impl Future<Output = Result<Value, Error>>>,
     ) -> Result<Option<K>, Error> {
         let (name, writer) = (
             names::backup_storage(&self.guest.name),
             self.context.infra.writer,
         );
         let Some(live) = self.read::<K>(&name).await? else {
-            let Some(manifest) = manifest() else {
+            let Some(manifest) = manifest else {
                 return Ok(None);
             };
+            let manifest = manifest.await?;
             self.context.leader.check()?;
             return Ok(Some(
                 writer.create(&self.api(), &manifest).await?.into_object(),

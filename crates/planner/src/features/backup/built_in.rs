@@ -80,14 +80,11 @@ fn metadata(cluster: &ResolvedGuest, wanted: &Wanted) -> Value {
     })
 }
 
-/// Renders the PVC. The class of the control plane's disks is known to work.
-pub fn claim(cluster: &ResolvedGuest, wanted: &Wanted) -> Value {
-    let class = &cluster
-        .running
-        .control_plane
-        .machine
-        .root_disk
-        .storage_class_name;
+/// Renders the PVC with the class of a control-plane machine's root disk, which is known to work.
+/// The site's default for VMs does not apply to a plain PVC.
+pub fn claim(cluster: &ResolvedGuest, wanted: &Wanted, class_in_use: Option<&str>) -> Value {
+    let disk = &cluster.running.control_plane.machine.root_disk;
+    let class = disk.storage_class_name.as_deref().or(class_in_use);
     json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata(cluster, wanted),
         "spec": {

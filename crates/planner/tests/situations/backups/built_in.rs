@@ -105,7 +105,7 @@ fn status_counts_the_volumes_that_are_left_out(
 fn the_storage_goes_with_the_guest_unless_it_has_a_manual_backup() {
     let mut site = site();
     let owners = |site: &Site| {
-        let claim = claim(&site.guest.clone().into(), &storage(site).unwrap());
+        let claim = claim(&site.guest.clone().into(), &storage(site).unwrap(), None);
         claim["metadata"]["ownerReferences"]
             .as_array()
             .unwrap()
