@@ -50,7 +50,7 @@ pub async fn gameday_passes(env: &TestEnv) -> Result<()> {
 
 /// The application is down while all machines restart, and up while the control plane is replaced.
 pub async fn gameday_measures_an_application(env: &TestEnv) -> Result<()> {
-    let spec = json!({ "workers": [{ "name": "general", "replicas": 2 }], "loadBalancers": { "enabled": true } });
+    let spec = json!({ "workers": [{ "name": "general", "replicas": 2 }] });
     let run = GameDay::start(
         env,
         1,
