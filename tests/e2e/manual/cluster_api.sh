@@ -10,9 +10,22 @@ step export
 small_guest > guest.yaml
 echo '  network: {podCIDR: 10.243.0.0/16, serviceCIDR: 10.95.0.0/16}' >> guest.yaml
 kubectl apply -f guest.yaml
+kubectl -n tenant-a wait guestcluster/prod '--for=jsonpath={.status.defaults}'
 kubectl guestcluster export prod -n tenant-a --to-namespace prod-capi > prod-capi.yaml 2> prod-capi.notes
 kubectl delete -f guest.yaml
 kubectl create namespace prod-capi
+# A new guest encrypts its Secrets, and the key is not exported. The label is for the adoption.
+has 'create Secret prod-cp-files .* under the key encryption' < prod-capi.notes
+cat > encryption.yaml <<YAML
+apiVersion: apiserver.config.k8s.io/v1
+kind: EncryptionConfiguration
+resources:
+  - resources: [secrets]
+    providers:
+      - secretbox: {keys: [{name: key1, secret: $(openssl rand -base64 32)}]}
+YAML
+kubectl -n prod-capi create secret generic prod-cp-files --from-file=encryption=encryption.yaml
+kubectl -n prod-capi label secret prod-cp-files guestcluster.dev/node-files=true
 kubectl apply --server-side -f prod-capi.yaml
 ns=prod-capi kubeconfig=prod-capi.kubeconfig
 kubectl -n "$ns" wait --for=condition=ControlPlaneInitialized --timeout=20m clusters.cluster.x-k8s.io/prod
