@@ -130,9 +130,16 @@ fn status(etcd: &Etcd, local: &Member) -> Value {
 /// The operator reads these when a host stops responding.
 fn peer_metrics(etcd: &Etcd, local: &Member, env: Environment<'_>) -> String {
     let line = |peer: &Member| {
-        let active = u8::from(is_running(peer, env.connectivity));
-        let labels = format!(r#"Local="{:x}",Remote="{:x}""#, local.id, peer.id);
-        format!("etcd_network_active_peers{{{labels}}} {active}\n")
+        let is_heard = is_running(peer, env.connectivity);
+        let bytes = if is_heard {
+            (env.now - peer.started).as_millis()
+        } else {
+            0
+        };
+        format!(
+            "etcd_network_peer_received_bytes_total{{From=\"{:x}\"}} {bytes}\n",
+            peer.id
+        )
     };
     let peers = etcd.members.iter().filter(|peer| peer.id != local.id);
     peers.map(line).collect()

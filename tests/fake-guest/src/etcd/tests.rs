@@ -132,13 +132,15 @@ fn metrics_show_connected_peers() {
     let two = Running(["m1", "m2"].into(), start);
     let (mut etcd, local) = (three_members(start), member(1, false, start));
     let body = serde_json::Value::Null;
-    let reply = crate::gateway::handle(&mut etcd, &local, env(&two, 0), "/metrics", &body, 0);
-    let expected = r#"etcd_network_active_peers{Local="1",Remote="2"} 1
-etcd_network_active_peers{Local="1",Remote="3"} 0
+    let reply = crate::gateway::handle(&mut etcd, &local, env(&two, 2), "/metrics", &body, 0);
+    let expected = r#"etcd_network_peer_received_bytes_total{From="2"} 2000
+etcd_network_peer_received_bytes_total{From="3"} 0
 "#;
     let crate::reply::Reply::Text(200, text) = reply else {
         panic!("{reply:?}");
     };
-    let peers = text.lines().filter(|line| line.contains("active_peers"));
+    let peers = text
+        .lines()
+        .filter(|line| line.contains("peer_received_bytes"));
     assert_eq!(peers.collect::<Vec<_>>().join("\n"), expected.trim_end());
 }

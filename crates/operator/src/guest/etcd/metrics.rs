@@ -1,12 +1,16 @@
 //! Reads what a member reports only in its Prometheus metrics.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures::future::join_all;
-use guestcluster_planner::model::observed::Etcd;
+use guestcluster_planner::model::observed::{Etcd, EtcdMember};
 use http::Request;
 
 use super::{EtcdClient, Status};
+
+/// Ten of etcd's heartbeats, and its election timeout.
+const SILENCE: Duration = Duration::from_secs(1);
 
 impl EtcdClient<'_> {
     /// Adds the quota to the statuses of etcd 3.5 members.
@@ -22,23 +26,30 @@ impl EtcdClient<'_> {
         join_all(reads).await;
     }
 
-    /// Marks the unhealthy members that no healthy member is connected to. etcd drops a peer after
-    /// five seconds without a heartbeat.
+    /// Marks the unhealthy members that send the leader nothing, while another answers its heartbeats.
+    ///
+    /// `etcd_network_active_peers` cannot tell: it counts a peer twice once a member has received a
+    /// snapshot, as it does when it joins.
     pub async fn mark_disconnected(&self, etcd: &mut Etcd) {
-        let healthy = etcd.members.iter().filter(|member| member.healthy);
-        let reads = healthy.map(|member| async { (member.id, self.metrics(&member.name).await) });
-        let peers = join_all(reads).await;
-        for member in etcd.members.iter_mut().filter(|member| !member.healthy) {
-            let remote = member.id;
-            let has_lost = |(local, text): &(u64, Option<String>)| {
-                let series = format!(
-                    r#"etcd_network_active_peers{{Local="{local:x}",Remote="{remote:x}"}}"#
-                );
-                // The series is absent until the first connection.
-                text.as_ref()
-                    .is_some_and(|text| sample(text, &series).is_none_or(|active| active < 1.0))
-            };
-            member.disconnected = !peers.is_empty() && peers.iter().all(has_lost);
+        let is_leader = |member: &&EtcdMember| member.healthy && Some(member.id) == etcd.leader;
+        let leader = etcd.members.iter().find(is_leader);
+        let Some(leader) = leader.filter(|_| etcd.members.iter().any(|own| !own.healthy)) else {
+            return;
+        };
+        let before = self.metrics(&leader.name).await;
+        tokio::time::sleep(SILENCE).await;
+        let Some((before, after)) = before.zip(self.metrics(&leader.name).await) else {
+            return;
+        };
+        let is_heard = |member: &EtcdMember| {
+            let id = member.id;
+            let series = format!(r#"etcd_network_peer_received_bytes_total{{From="{id:x}"}}"#);
+            sample(&after, &series) > sample(&before, &series)
+        };
+        if etcd.members.iter().any(is_heard) {
+            for member in etcd.members.iter_mut().filter(|member| !member.healthy) {
+                member.disconnected = !is_heard(member);
+            }
         }
     }
 

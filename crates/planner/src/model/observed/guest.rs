@@ -172,7 +172,7 @@ pub struct EtcdMember {
     pub learner: bool,
     /// The member responded to a direct probe, has a leader and is not corrupt.
     pub healthy: bool,
-    /// Every healthy member has lost its connection to this one. Probed only during a failover.
+    /// etcd's leader hears nothing from it. Probed only during a failover.
     pub disconnected: bool,
     /// Its database, if known.
     pub database: Option<EtcdDatabase>,
