@@ -130,12 +130,10 @@ fn status(etcd: &Etcd, local: &Member) -> Value {
 /// The operator reads these when a host stops responding.
 fn peer_metrics(etcd: &Etcd, local: &Member, env: Environment<'_>) -> String {
     let line = |peer: &Member| {
-        let is_heard = is_running(peer, env.connectivity);
-        let bytes = if is_heard {
-            (env.now - peer.started).as_millis()
-        } else {
-            0
-        };
+        let since = peer.started.filter(|_| is_running(peer, env.connectivity));
+        let bytes = since.map_or(0, |since| {
+            env.now.saturating_duration_since(since).as_millis()
+        });
         format!(
             "etcd_network_peer_received_bytes_total{{From=\"{:x}\"}} {bytes}\n",
             peer.id
