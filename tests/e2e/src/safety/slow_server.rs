@@ -17,6 +17,10 @@ pub(super) async fn slow_sole_api_server(env: &TestEnv) -> Result<()> {
         .apply(0, &json!({ "controlPlane": { "replicas": 1 } }))
         .await?;
     cluster.wait_until_healthy(1, 0).await?;
+    // The writes that follow Ready would each wait for the disk too, and the health check behind them.
+    cluster
+        .wait_for_condition("BackupHealthy", "True", "BackupVerified")
+        .await?;
     let (target, prober) = (
         cluster.target("slow-cp-1"),
         Prober::start(cluster.guest_config().await?),
