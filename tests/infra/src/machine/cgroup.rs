@@ -206,6 +206,9 @@ impl Cgroup {
             write_if_exists(&dir.join("cgroup.freeze"), "0")?;
             write_if_exists(&dir.join("cgroup.kill"), "1")?;
         }
+        for (_, dir) in self.dirs() {
+            thaw_v1(&dir);
+        }
         Ok(())
     }
 
@@ -234,13 +237,25 @@ impl Cgroup {
 fn collect_processes(dir: &Path, found: &mut Vec<i32>) {
     let listed = fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
     found.extend(listed.lines().filter_map(|pid| pid.parse::<i32>().ok()));
-    let children = fs::read_dir(dir).into_iter().flatten().flatten();
-    for entry in children
+    for child in children(dir) {
+        collect_processes(&child, found);
+    }
+}
+
+/// runc freezes a container while it updates it, and a shutdown can end runc before it thaws that.
+fn thaw_v1(dir: &Path) {
+    // Only the freezer's hierarchy has this file, and a cgroup may disappear meanwhile.
+    let state = dir.join("freezer.state");
+    if state.exists() && fs::write(state, "THAWED").is_ok() {
+        children(dir).for_each(|child| thaw_v1(&child));
+    }
+}
+
+fn children(dir: &Path) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    entries
         .map(|entry| entry.path())
         .filter(|path| path.is_dir())
-    {
-        collect_processes(&entry, found);
-    }
 }
 
 /// Returns whether `cgroup.events` contains `state`, such as `frozen 1`.
