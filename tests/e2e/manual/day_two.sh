@@ -20,7 +20,7 @@ settle
 step history and undo
 eventually 'Revision 1' kubectl guestcluster history prod -n tenant-a
 edit '{"workers": [{"name": "general", "replicas": 1, "labels": {"tier": "web"}}]}'
-eventually 'labels.tier' kubectl guestcluster history prod -n tenant-a
+eventually 'labels: set to ."tier"' kubectl guestcluster history prod -n tenant-a
 confirm kubectl guestcluster undo prod -n tenant-a
 field guestcluster/prod .spec.workers | refused has tier
 settle
