@@ -20,7 +20,7 @@ impl Version {
 
     /// The releases through which an upgrade passes, unless a class offers others.
     pub const KNOWN: [&str; 6] = [
-        "v1.32.13", "v1.33.13", "v1.34.4", "v1.35.12", "v1.36.8", "v1.37.3",
+        "v1.32.13", "v1.33.13", "v1.34.13", "v1.35.12", "v1.36.8", "v1.37.4",
     ];
 
     /// Returns the minor version.

@@ -26,8 +26,8 @@ fn upgrade(world: &mut World, version: &str) {
 
 #[rstest]
 #[case::three("v1.34.1", &["v1.35.12", "v1.36.8", "v1.37.0"], 1)]
-#[case::four_replace_the_workers_twice("v1.33.7", &["v1.34.4", "v1.35.12", "v1.36.8", "v1.37.0"], 2)]
-#[case::etcd_needs_a_patch_first("v1.33.2", &["v1.33.13", "v1.34.4", "v1.35.0"], 1)]
+#[case::four_replace_the_workers_twice("v1.33.7", &["v1.34.13", "v1.35.12", "v1.36.8", "v1.37.0"], 2)]
+#[case::etcd_needs_a_patch_first("v1.33.2", &["v1.33.13", "v1.34.13", "v1.35.0"], 1)]
 fn the_control_plane_takes_each_minor(
     #[case] from: &str,
     #[case] route: &[&str],
