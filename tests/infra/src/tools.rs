@@ -36,7 +36,7 @@ pub(crate) use cilium::{CILIUM_VERSION, ensure_cilium};
 pub use cluster_api::{CAPK_VERSION, CLUSTER_API_VERSION, ClusterApi, ensure_cluster_api};
 pub(crate) use conformance::{ensure_conformance, kubernetes_source};
 pub(crate) use kubevirt::ensure_kubevirt;
-pub use releases::{PREVIOUS_KUBERNETES_VERSION, ensure_release};
+pub use releases::{LAST_WITH_ETCD_3_5_VERSION, PREVIOUS_KUBERNETES_VERSION, ensure_release};
 
 /// A set of built binaries.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use guestcluster_infra::progress::Progress;
 use guestcluster_infra::servers::mirror::{self, Mirror};
 use guestcluster_infra::tools::{
-    KUBERNETES_VERSION, NEXT_KUBERNETES_VERSION, PREVIOUS_KUBERNETES_VERSION,
+    KUBERNETES_VERSION, LAST_WITH_ETCD_3_5_VERSION, NEXT_KUBERNETES_VERSION,
+    PREVIOUS_KUBERNETES_VERSION, ensure_release,
 };
 use serde_json::json;
 
@@ -35,15 +36,36 @@ pub fn scenarios() -> Vec<Scenario> {
 }
 
 pub fn prepare(_project: &Path, progress: &Progress) -> Result<()> {
-    mirror::install(&VERSIONS, progress)
+    mirror::install(
+        &[&VERSIONS[..], &[LAST_WITH_ETCD_3_5_VERSION]].concat(),
+        progress,
+    )
+}
+
+/// Fake hosts ignore an image's tag, so they are told which etcd a rehearsal asks for.
+async fn rehearse_with_etcd_of(env: &TestEnv, version: &str) -> Result<()> {
+    let etcd = ensure_release(version, &Progress::plain())?
+        .bin
+        .join("etcd");
+    env.infra()?.set_image("registry.k8s.io/etcd", &etcd).await
+}
+
+async fn wait_for_rehearsal(cluster: &Cluster<'_>) -> Result<()> {
+    cluster
+        .wait_for_condition("BackupHealthy", "True", "BackupVerified")
+        .await
+        .map(drop)
 }
 
 async fn upgrade_through_every_minor(env: &TestEnv) -> Result<()> {
     let (cluster, mirror) = (&Cluster::new(env, "minors", "minors"), Mirror::start()?);
     install(env, &mirror, &json!({})).await?;
     mirror.publish(VERSIONS[0]).await?;
+    mirror.publish(LAST_WITH_ETCD_3_5_VERSION).await?;
+    rehearse_with_etcd_of(env, VERSIONS[0]).await?;
     create(cluster, VERSIONS[0], 1).await?;
     wait_for_version(cluster, VERSIONS[0]).await?;
+    wait_for_rehearsal(cluster).await?;
     cluster.deploy_workload("web", 1, None).await?;
     let config = cluster.guest_config().await?;
     for version in &VERSIONS[1..] {
@@ -52,14 +74,20 @@ async fn upgrade_through_every_minor(env: &TestEnv) -> Result<()> {
         mirror.publish(version).await?;
         cluster.edit(&json!({ "version": version })).await?;
         wait_for_version(cluster, version).await?;
+        if *version == RESTORED[1] {
+            let history = env
+                .plugin(&["history", cluster.name, "-n", cluster.namespace])
+                .await?;
+            ensure!(history.contains(LAST_WITH_ETCD_3_5_VERSION), "{history}");
+            rehearse_with_etcd_of(env, KUBERNETES_VERSION).await?;
+        }
         if RESTORED.contains(version) {
             let name = version.replace('.', "-");
             back_up(cluster, storage::pvc(cluster).await?, &name).await?;
             revision = write_marker(cluster, "lost").await?;
             restore(cluster, &["--backup", &name]).await?;
-            // Fake hosts have only etcd 3.6, which cannot rehearse the backup before the next upgrade.
-            cluster.edit(&json!({ "backup": null })).await?;
             wait_for_version(cluster, version).await?;
+            wait_for_rehearsal(cluster).await?;
         }
         ensure_intact(cluster, config.clone(), version, revision).await?;
         cluster.ensure_kubelet_access().await?;

@@ -170,10 +170,10 @@ impl ContainerJob {
             .join(image.entry_point.trim_start_matches('/'));
         std::fs::create_dir_all(destination.with_file_name(""))?;
         for name in image.siblings {
-            std::fs::copy(
-                image.binary.with_file_name(name),
-                destination.with_file_name(name),
-            )?;
+            let sibling = image.binary.with_file_name(name);
+            if sibling.exists() {
+                std::fs::copy(sibling, destination.with_file_name(name))?;
+            }
         }
         // Copy the binary, because the original may be rebuilt while the container runs.
         std::fs::copy(&image.binary, &destination)

@@ -14,7 +14,7 @@ pub struct Image {
     pub entry_point: String,
     /// Local path of the binary.
     pub binary: PathBuf,
-    /// Other binaries, beside it both locally and in the image.
+    /// Other binaries that the image has beside it, if they are there locally.
     pub siblings: &'static [&'static str],
 }
 
@@ -38,13 +38,17 @@ impl Images {
         let image = Image {
             entry_point: "/usr/local/bin/etcd".to_owned(),
             binary,
-            siblings: &["etcdutl"],
+            siblings: &["etcdctl", "etcdutl"],
         };
         self.set("registry.k8s.io/etcd", image);
     }
 
-    /// Registers an image that has only `binary`, in its root directory.
+    /// Replaces an image's binary. A new image has only that, in its root directory.
     pub fn set_binary(&mut self, reference: &str, binary: PathBuf) {
+        if let Some(image) = self.0.get_mut(repository(reference)) {
+            image.binary = binary;
+            return;
+        }
         let entry_point = format!("/{}", binary.file_name().unwrap_or_default().display());
         self.set(
             reference,

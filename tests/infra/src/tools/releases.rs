@@ -26,6 +26,20 @@ const PREVIOUS_KUBERNETES: Module = Module::plain(
         ("k8s.io/component-base/version.gitMinor", "35"),
     ]),
 );
+/// The patch through which an upgrade to etcd 3.6 passes. conda-forge has no such patch.
+pub const LAST_WITH_ETCD_3_5_VERSION: &str = "v1.33.13";
+
+const LAST_WITH_ETCD_3_5: Module = Module::plain(
+    "kubernetes-1.33",
+    &kubernetes(&[
+        (
+            "k8s.io/component-base/version.gitVersion",
+            LAST_WITH_ETCD_3_5_VERSION,
+        ),
+        ("k8s.io/component-base/version.gitMajor", "1"),
+        ("k8s.io/component-base/version.gitMinor", "33"),
+    ]),
+);
 const ETCD_3_5: Module = Module::plain("etcd-3.5", &etcd());
 
 /// Returns a node's binaries, with the Kubernetes of `version` and the minor of etcd that goes with it.
@@ -40,6 +54,7 @@ pub fn ensure_release(version: &str, progress: &Progress) -> Result<Binaries> {
         KUBERNETES_VERSION => Vec::new(),
         NEXT_KUBERNETES_VERSION => vec![built(&[&NEXT_KUBERNETES, &NEXT_ETCD])?],
         PREVIOUS_KUBERNETES_VERSION => vec![built(&[&PREVIOUS_KUBERNETES])?],
+        LAST_WITH_ETCD_3_5_VERSION => vec![built(&[&LAST_WITH_ETCD_3_5])?],
         _ => {
             let packages = ["server", "node", "client"]
                 .map(|part| format!("kubernetes-{part}={}", &version[1..]));
