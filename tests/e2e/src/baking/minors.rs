@@ -54,7 +54,6 @@ async fn wait_for_rehearsal(cluster: &Cluster<'_>) -> Result<()> {
     cluster
         .wait_for_condition("BackupHealthy", "True", "BackupVerified")
         .await
-        .map(drop)
 }
 
 async fn upgrade_through_every_minor(env: &TestEnv) -> Result<()> {
