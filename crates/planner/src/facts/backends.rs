@@ -75,6 +75,11 @@ fn labels_in_use(observed: &Observed) -> impl Iterator<Item = &String> {
         .flat_map(|pod| &pod.backend_labels)
 }
 
+/// Returns whether any machine receives the traffic of a mirror.
+pub(crate) fn exist(observed: &Observed) -> bool {
+    labels_in_use(observed).next().is_some()
+}
+
 /// Returns the machines that are about to join other backends, with TCP node ports to probe first.
 /// A Node can be ready before its service proxy runs, and stays ready for a while after a restart.
 /// The proxy may also learn of a `Local` Service's new endpoint later than the operator.
@@ -82,7 +87,7 @@ pub fn candidates<'a>(
     desired: &Desired,
     observed: &'a Observed,
 ) -> Vec<(&'a String, &'a Vmi, Vec<u16>)> {
-    if labels_in_use(observed).next().is_none() {
+    if !exist(observed) {
         return Vec::new();
     }
     let services = mirrored(desired, observed);

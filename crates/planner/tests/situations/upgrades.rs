@@ -6,9 +6,10 @@ use guestcluster_planner::model::observed::{PodCounts, Probe};
 use guestcluster_planner::model::version::is_minor_upgrade;
 use guestcluster_simulator::world::World;
 use rstest::rstest;
+use serde_json::json;
 
 use super::spec::{assert_has, condition};
-use super::{prod, settled};
+use super::{load_balancers, prod, settled};
 
 /// The API servers run v1.36.3.
 #[rstest]
@@ -125,19 +126,23 @@ fn up_to_date_waits_for_kube_proxy(#[case] hosts: usize) {
 }
 
 #[rstest]
-#[case::outdated(1, 3, 0, false)]
-#[case::restarting(3, 2, 0, false)]
-#[case::done(3, 3, 0, true)]
-#[case::stuck(1, 2, 5, true)]
+#[case::outdated(true, 1, 3, 0, false)]
+#[case::restarting(true, 3, 2, 0, false)]
+#[case::done(true, 3, 3, 0, true)]
+#[case::stuck(true, 1, 2, 5, true)]
+#[case::no_service(false, 1, 2, 0, true)]
 fn workers_behind_load_balancers_are_drained_after_kube_proxy(
+    #[case] has_service: bool,
     #[case] updated: u32,
     #[case] available: u32,
     #[case] minutes: i64,
     #[case] drains: bool,
 ) {
-    let guest =
-        super::load_balancers::two_workers().with(|spec| spec.load_balancers.enabled = Some(true));
-    let mut world = super::settled(guest.build());
+    let mut world = load_balancers::with_service(load_balancers::two_workers(), &json!({}));
+    if !has_service {
+        world.services_mut().clear();
+    }
+    load_balancers::run(&mut world);
     world.edit(|cluster| cluster.spec.version = "v1.36.4".into());
     super::until(&mut world, |world| {
         world.status().workers[0]

@@ -32,7 +32,7 @@ pub(super) fn wait_for_kube_proxy(
     });
     let members = context.active_machines(names::CONTROL_PLANE_POOL);
     if is_rolling
-        && context.desired.load_balancers.is_enabled()
+        && backends::exist(context.observed)
         && machine.role == Role::Worker
         && machine.removal_reason() == Some(DisruptionReason::Outdated)
         && members
