@@ -6,6 +6,7 @@ use guestcluster_api::restore::RestorePhase;
 use guestcluster_planner::model::action::Action;
 use guestcluster_simulator::world::{Fault, ReconcileFault, Step, World};
 use k8s_openapi::jiff::SignedDuration;
+use rstest::rstest;
 
 use super::spec::{assert_has, condition};
 use super::{MAX_TICKS, prod, settled, until};
@@ -169,7 +170,7 @@ fn refuses_a_restore_obeys_a_pause_and_can_be_deleted() {
     assert_eq!(world.object_names(), [""; 0]);
 }
 
-#[rstest::rstest]
+#[rstest]
 fn starts_in_time_to_renew_certificates(#[values(false, true)] is_frozen: bool) {
     let mut world = settled(prod().build());
     world.step(Step::CloseWindow(is_frozen));
@@ -200,4 +201,36 @@ fn paused_guest_is_not_started() {
     world.step(Step::Pause(true));
     world.skip(SignedDuration::from_hours(24 * 360));
     assert_eq!(world.reconcile(ReconcileFault::None).actions, []);
+}
+
+#[rstest]
+#[case::member("prod-cp-2", Step::Advance(1))]
+#[case::worker("prod-general-1", Step::RenamePool(true))]
+fn a_machine_that_leaves_a_dead_host_stalls_it(#[case] machine: &str, #[case] step: Step) {
+    let mut world = settled(prod().build());
+    for (name, host) in [
+        ("prod-cp-1", "host-1"),
+        ("prod-cp-2", "host-2"),
+        ("prod-cp-3", "host-3"),
+        ("prod-general-1", "host-1"),
+        (machine, "host-4"),
+    ] {
+        world.bind(name, host);
+    }
+    world.set(Fault::NoFencer, true);
+    world.step(Step::KillHost(3));
+    world.step(step);
+    until(&mut world, |world| {
+        world.observe().vms[machine].meta.deleting
+    });
+    world.step(Step::Hibernate(true));
+    world.run_until(MAX_TICKS, |_, _| false);
+    let stalled = condition(&world.status(), "Stalled");
+    assert_has(&stalled, "True HibernationPending");
+    assert_has(&stalled, "until host host-4 is recovered or fenced");
+    assert!(world.endpoint_serves());
+
+    world.step(Step::ReviveHost(3));
+    hibernate(&mut world);
+    resume(&mut world);
 }

@@ -31,11 +31,9 @@ pub(crate) fn step(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
     if context.mode() != Mode::Hibernated
         && let Some(cause) = readiness::awaited(context)
     {
-        plan.block(
-            Reason::HibernationPending,
-            format!("Hibernation is waiting for {cause}"),
-        );
-        plan.requeue_at(context.in_seconds(5), "hibernation");
+        let leaving = context.machines.values().filter(|m| m.is_leaving());
+        let message = format!("Hibernation is waiting for {cause}");
+        wait(context, plan, Reason::HibernationPending, leaving, &message);
         return Flow::Next;
     }
     if stop(context, plan, Role::Worker) && stop(context, plan, Role::ControlPlane) {
@@ -59,27 +57,34 @@ fn stop(context: &Context<'_>, plan: &mut PlanBuilder, role: Role) -> bool {
         }
         running.extend((!machine.is_lost()).then_some(machine));
     }
-    let Some(first) = running.iter().max_by_key(|m| m.host_is_dead) else {
+    if running.is_empty() {
         return true;
+    }
+    let message = match role {
+        Role::Worker => "Waiting for the workers to shut down",
+        Role::ControlPlane => "Waiting for the control plane to shut down",
     };
-    match first.host().filter(|_| first.host_is_dead) {
-        Some(host) => plan.block_on_user(
-            Reason::Hibernating,
-            format!(
-                "{} cannot stop until host {host} is recovered or fenced",
-                first.name
-            ),
+    wait(context, plan, Reason::Hibernating, running, message);
+    false
+}
+
+/// Reports a wait. It needs a user if one of the `stopping` machines is on a dead host.
+fn wait<'a>(
+    context: &Context<'_>,
+    plan: &mut PlanBuilder,
+    reason: Reason,
+    stopping: impl IntoIterator<Item = &'a MachineView<'a>>,
+    message: &str,
+) {
+    let mut stuck = stopping.into_iter().filter(|m| m.host_is_dead);
+    match stuck.find_map(|m| Some((&m.name, m.host()?))) {
+        Some((name, host)) => plan.block_on_user(
+            reason,
+            format!("{name} cannot stop until host {host} is recovered or fenced"),
         ),
-        None if role == Role::Worker => {
-            plan.block(Reason::Hibernating, "Waiting for the workers to shut down");
-        }
-        None => plan.block(
-            Reason::Hibernating,
-            "Waiting for the control plane to shut down",
-        ),
+        None => plan.block(reason, message),
     }
     plan.requeue_at(context.in_seconds(5), "hibernation");
-    false
 }
 
 pub(crate) fn resume(context: &Context<'_>, plan: &mut PlanBuilder) -> Flow {
