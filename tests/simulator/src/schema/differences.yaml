@@ -61,7 +61,8 @@
   lines: [DataVolume guest-image-, -root/spec/source/pvc/name]
 
 # With both prefixes bound, a group whose name contains one of them could get another group's role.
-- cases: [oidc.groupsPrefix*Blocked]
+# A new provider brings the default prefix.
+- cases: [oidc.groupsPrefix*Blocked, oidc.clientID set Blocked, oidc.issuerURL set Blocked]
   lines: ["meanwhile, guest ClusterRoleBinding//guestcluster:groups:"]
 
 # Removing the provider withdraws its groups' access, which must not wait for a rollout.
@@ -83,6 +84,10 @@
 # Only a first boot has a timeout, and a worker's user-data does not name the repository.
 - cases: [kubeadmTimeoutSeconds, imageRepository]
   lines: [/options/kubeadm_timeout_seconds, prod-w-N-user-data/options/image_repository]
+
+# The edit replaces no machine, and only kubeadm init installs kube-proxy.
+- cases: [addons.kubeProxy]
+  lines: [user-data/options/skip_kube_proxy]
 
 # Earlier backups stay.
 - cases: [backup.suspend]
