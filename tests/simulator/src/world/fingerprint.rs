@@ -236,7 +236,7 @@ impl World {
         (
             history.rewritten.map(|own| own.keys),
             history.compacted.is_some(),
-            history.defragmented.len(),
+            history.defragmented.keys().collect::<Vec<_>>(),
         )
             .hash(hasher);
         for (name, node) in &guest.nodes {
